@@ -12,7 +12,7 @@ import polars
 import pytest
 
 import real_chunks
-from hold import TABLES, Hold, descriptor, sha256, write_descriptors
+from hold import TABLES, Hold, descriptor, number_of, sha256, write_descriptors
 from log_program import Process
 from servers import Nginx
 
@@ -100,7 +100,8 @@ def test_blocks_from_nginx_are_found_and_read_as_they_were_recorded(hold, nginx,
         hold.run("chunk", "find", DATASET, str(outside), code=3)
 
 
-@pytest.mark.parametrize("server", ["moto", "s3s_fs"])
+# Garage and s3s-fs check signatures. Only `cargo xtask prove` builds s3s-fs.
+@pytest.mark.parametrize("server", ["moto", "garage"] + ["s3s_fs"] * number_of("LOGHOLD_BUILT_STORES", 0))
 def test_blocks_from_s3_are_found_and_read_as_they_were_recorded(binary, place, published, real_source, server, request):
     s3 = request.getfixturevalue(server)
     s3.upload(BUCKET, published)

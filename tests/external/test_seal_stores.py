@@ -2,18 +2,21 @@
 that does not is refused.
 
 There are several servers, because they differ. moto enforces conditions. With s3s-fs two of many writers
-succeed at times. With Garage, and with moto behind a proxy that drops the condition, every writer succeeds.
+succeed at times, and so they do behind a proxy that checks the condition before it writes. With Garage, and with
+moto behind a proxy that drops the condition, every writer succeeds.
 """
 
+import contextlib
 import http.client
 import http.server
+import itertools
 import json
 import threading
 
 import pytest
 
 from log1_writer import Writer
-from hold import Hold
+from hold import Hold, number_of
 from servers import Moto
 
 BUCKET = "sealed"
@@ -36,8 +39,16 @@ class Careless(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     port = None
 
+    def is_refused(self):
+        return False
+
     def pass_on(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.is_refused():
+            self.send_response(412)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+            return
         headers = {name: value for name, value in self.headers.items() if name.lower() != "if-none-match"}
         server = http.client.HTTPConnection("127.0.0.1", self.port)
         server.request(self.command, self.path, body, headers)
@@ -60,9 +71,18 @@ class Careless(http.server.BaseHTTPRequestHandler):
         """Prints nothing."""
 
 
-@pytest.fixture
-def careless(moto):
-    handler = type("CarelessMoto", (Careless,), {"port": int(moto.endpoint.rsplit(":", 1)[1])})
+class Racy(Careless):
+    """Checks a condition before it writes, so that the second writer of a name does not see the first one yet."""
+
+    def is_refused(self):
+        if self.command != "PUT" or "If-None-Match" not in self.headers:
+            return False
+        return next(self.writers.setdefault(self.path, itertools.count())) >= 2
+
+
+@contextlib.contextmanager
+def behind(proxy, moto):
+    handler = type("Proxy", (proxy,), {"port": int(moto.endpoint.rsplit(":", 1)[1]), "writers": {}})
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
     thread = threading.Thread(target=server.serve_forever)
     thread.start()
@@ -71,6 +91,18 @@ def careless(moto):
     server.shutdown()
     thread.join()
     server.server_close()
+
+
+@pytest.fixture
+def careless(moto):
+    with behind(Careless, moto) as server:
+        yield server
+
+
+@pytest.fixture
+def racy(moto):
+    with behind(Racy, moto) as server:
+        yield server
 
 
 def filled_log(place, dice, count):
@@ -146,8 +178,10 @@ def test_a_store_that_ignores_conditional_put_is_refused_and_nothing_is_sealed(b
     check_refused(binary, careless, place, dice)
 
 
-def test_s3s_fs_whose_race_has_two_winners_is_refused(binary, place, s3s_fs, dice):
-    check_refused(binary, s3s_fs, place, dice)
+# Only `cargo xtask prove` builds s3s-fs.
+@pytest.mark.parametrize("server", ["racy"] + ["s3s_fs"] * number_of("LOGHOLD_BUILT_STORES", 0))
+def test_a_store_whose_race_has_two_winners_is_refused(binary, place, server, dice, request):
+    check_refused(binary, request.getfixturevalue(server), place, dice)
 
 
 def test_garage_that_knows_no_conditions_is_refused(binary, place, garage, dice):

@@ -4,22 +4,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::prerequisites::Toolbox;
-use crate::test::FEATURES;
-use crate::{files, tools};
+use crate::rust_tests::FEATURES;
+use crate::tools;
 
 /// Tests that need other programs, for pytest.
 pub(crate) const EXTERNAL_DIRECTORY: &str = "tests/external";
 
-/// Whether there are external tests.
-pub(crate) fn exist(root: &Path) -> bool {
-    files::names(&root.join(EXTERNAL_DIRECTORY)).iter().any(|name| name.starts_with("test_"))
-}
-
 /// Runs all external tests.
-pub(crate) fn run(root: &Path, target: &Path, toolbox: &Toolbox) -> Result<(), String> {
+pub(crate) fn run(program: &Program, toolbox: &Toolbox) -> Result<(), String> {
     // Three files at a time, because most tests wait for servers and disks. `conftest.py` sets their order.
     let workers = ["-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"];
-    tools::run(Program::build(root, target)?.pytest(toolbox).args(workers).arg(EXTERNAL_DIRECTORY))
+    tools::run(program.pytest(toolbox).args(workers).arg(EXTERNAL_DIRECTORY))
 }
 
 /// The program under test, built.
@@ -30,8 +25,8 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Builds the program with debug assertions, in the same way as the tests of the workspace, so that after
-    /// them there is nothing left to compile. Built alone, it and its dependencies would have other features.
+    /// Builds the program with debug assertions, together with the tests of the workspace. Built alone, it and
+    /// its dependencies would have other features.
     pub(crate) fn build(root: &Path, target: &Path) -> Result<Program, String> {
         tools::run(
             tools::cargo(root)
@@ -46,7 +41,7 @@ impl Program {
 
     /// Returns the pytest command, without the names of tests.
     pub(crate) fn pytest(&self, toolbox: &Toolbox) -> Command {
-        let mut command = self.within(Command::new(toolbox.python()), toolbox);
+        let mut command = self.within(tools::command(toolbox.python()), toolbox);
         command.args(["-m", "pytest", "-q", "-p", "no:cacheprovider"]);
         command
     }

@@ -15,6 +15,7 @@ mod files;
 mod package;
 mod prerequisites;
 mod prove;
+mod rust_tests;
 #[expect(
     clippy::disallowed_methods,
     reason = "a development tool: it reports how long each step really took"

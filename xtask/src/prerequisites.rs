@@ -32,8 +32,6 @@ const AUTHORITIES_OF_NODE: &str = "NODE_EXTRA_CA_CERTS";
 /// A part of the tests that needs certain programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Gate {
-    /// The workspace's tests.
-    Tests,
     /// The tests against real servers and engines.
     External,
     /// Programs that take minutes to build. The tests use them if micromamba can install them ready-made.
@@ -91,9 +89,9 @@ struct Prerequisite {
 const TABLE: &[Prerequisite] = &[
     Prerequisite {
         what: "cargo-nextest",
-        gate: Gate::Tests,
-        probe: Probe::Succeeds(&["cargo", "nextest", "--version"]),
-        install: Install::Cargo { name: "cargo-nextest", version: "0.9.143", options: &[] },
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
+        install: Install::Conda("cargo-nextest=0.9"),
     },
     Prerequisite {
         what: "nginx",
@@ -130,6 +128,18 @@ const TABLE: &[Prerequisite] = &[
         gate: Gate::External,
         probe: Probe::Succeeds(&["rclone", "version"]),
         install: Install::Debian(&["rclone"]),
+    },
+    Prerequisite {
+        what: "strace",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["strace", "--version"]),
+        install: Install::Debian(&["strace"]),
+    },
+    Prerequisite {
+        what: "ip",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["ip", "-V"]),
+        install: Install::Debian(&["iproute2"]),
     },
     Prerequisite {
         what: "openssl",
@@ -492,6 +502,8 @@ mod tests {
                 "mkfs.btrfs",
                 "bindfs",
                 "rclone",
+                "strace",
+                "ip",
                 "openssl",
                 "ruby",
                 "java",

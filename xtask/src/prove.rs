@@ -36,33 +36,33 @@ const OTHER_STORES: [&str; 2] = ["other stores", "real blocks from other stores"
 const PARTS: &[Part] = &[
     Part {
         name: "crashes",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "crashes::"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "proof::crashes::"]),
         variables: &[("LOGHOLD_SEEDS", "512")],
     },
     Part {
         name: "faults in recoveries",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "of_a_recovery"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "of_a_recovery"]),
         variables: &[("LOGHOLD_CUT_STRIDE", "7")],
     },
     Part {
         // Each of these takes about three minutes on two cores.
         name: "random calls",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "model::"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "proof::model::"]),
         variables: &[("LOGHOLD_STEPS", "4000000")],
     },
     Part {
         name: "consumers of other processes",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "processes::"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "proof::processes::"]),
         variables: &[("LOGHOLD_STEPS", "4000000")],
     },
     Part {
         name: "every bit",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "damage::"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "proof::damage::"]),
         variables: &[("LOGHOLD_FLIP_STRIDE", "1")],
     },
     Part {
         name: "threads",
-        tests: Tests::Cargo("rtrans", &["--test", "proof", "race::"]),
+        tests: Tests::Cargo("rtrans", &["--test", "it", "proof::race::"]),
         variables: &[("LOGHOLD_SEEDS", "200")],
     },
     Part {
@@ -128,7 +128,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "mixes of faults",
-        tests: Tests::Cargo("data-manager", &["--test", "hold", "faults_mix::"]),
+        tests: Tests::Cargo("data-manager", &["--test", "it", "hold::faults_mix::"]),
         variables: &[("LOGHOLD_MIXES", "24"), ("LOGHOLD_MIX_CHUNKS", "1000")],
     },
     Part {
@@ -153,8 +153,8 @@ const PARTS: &[Part] = &[
         tests: Tests::External("test_relay.py"),
         variables: &[("LOGHOLD_RELAY_RECORDS", "100000")],
     },
-    Part { name: OTHER_STORES[0], tests: Tests::External("test_seal_stores.py"), variables: &[] },
-    Part { name: OTHER_STORES[1], tests: Tests::External("test_real_input.py"), variables: &[] },
+    Part { name: OTHER_STORES[0], tests: Tests::External("test_seal_stores.py"), variables: &[("LOGHOLD_BUILT_STORES", "1")] },
+    Part { name: OTHER_STORES[1], tests: Tests::External("test_real_input.py"), variables: &[("LOGHOLD_BUILT_STORES", "1")] },
     Part {
         // x 8: 304 cuts.
         name: "power cuts of downloads",
@@ -196,13 +196,12 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
     let mut steps = Steps::start();
     let mut program = None;
     if parts.iter().any(|part| part.is_external() && !part.is_refused()) {
-        steps.run("prerequisites", || {
+        program = steps.make("prerequisites", || {
             toolbox.provide(Gate::External, true)?;
             if parts.iter().any(|part| OTHER_STORES.contains(&part.name)) {
                 toolbox.provide(Gate::Stores, true)?;
             }
-            program = Some(Program::build(root, &target)?);
-            Ok(Outcome::Done)
+            Program::build(root, &target).map(Some)
         })?;
     }
     for part in parts {

@@ -53,6 +53,16 @@ impl Steps {
         }
     }
 
+    /// Runs a step that is never left out, and returns its result.
+    pub(crate) fn make<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+        let mut made = None;
+        self.run(name, || {
+            made = Some(step()?);
+            Ok(Outcome::Done)
+        })?;
+        Ok(made.expect("a step that has passed has its result"))
+    }
+
     /// Returns one line about the whole run, if nothing failed.
     pub(crate) fn summary(&self) -> String {
         let left_out = match self.left_out.as_slice() {

@@ -1,18 +1,28 @@
 //! Runs other programs, and reports how they failed.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
 use serde_json::Value;
 
+/// Returns a command for a program that is cargo or may start it. It lacks the variables in which `cargo run`
+/// describes this package: build scripts watch them, so that cargo would build their packages again.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|first| name.to_string_lossy().starts_with(first)) {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Returns a command for the cargo that runs this program, in the root directory.
 pub(crate) fn cargo(root: &Path) -> Command {
-    let program = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    let mut command = Command::new(program);
-    // `cargo run` sets these variables for its own package, and some build scripts read them.
-    command.current_dir(root).env_remove("CARGO_MANIFEST_DIR").env_remove("CARGO_PKG_NAME");
+    let mut command = command(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
+    command.current_dir(root);
     command
 }
 

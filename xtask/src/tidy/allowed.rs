@@ -620,6 +620,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
 ];
 
 pub(super) const SLEEPING_TESTS: &[SleepingTest] = &[SleepingTest {
-    file: "crates/data-manager/tests/hold/fixture/scripted.rs",
+    file: "crates/data-manager/tests/it/hold/fixture/scripted.rs",
     reason: "a source for tests on a paused clock: its sleeps pass in virtual time and make every run the same",
 }];

@@ -1,0 +1,8 @@
+//! Tests the hold by its public API. They are one program, because each further one takes seconds to build.
+#![cfg(test)]
+
+mod hold;
+mod model;
+mod released_api;
+mod serialising;
+mod sources;

@@ -1,0 +1,8 @@
+//! Tests the maintenance of logs: checks, repairs, backups, scrubs. Only the public API is used.
+
+mod ends;
+mod importing;
+mod keeping;
+mod one_byte;
+mod parameters;
+mod times;

@@ -1,0 +1,17 @@
+//! Tests the sealer as users see it, on a simulated disk and a store that fails on command. Only the public
+//! API is used.
+#![cfg(test)]
+
+mod compaction;
+mod dead_letters;
+mod in_tasks;
+mod model;
+mod propose;
+mod reading;
+mod released_api;
+mod same_log;
+mod sealing;
+mod store;
+mod streams;
+mod two_logs;
+mod world;
