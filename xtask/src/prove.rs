@@ -153,8 +153,16 @@ const PARTS: &[Part] = &[
         tests: Tests::External("test_relay.py"),
         variables: &[("LOGHOLD_RELAY_RECORDS", "100000")],
     },
-    Part { name: OTHER_STORES[0], tests: Tests::External("test_seal_stores.py"), variables: &[("LOGHOLD_BUILT_STORES", "1")] },
-    Part { name: OTHER_STORES[1], tests: Tests::External("test_real_input.py"), variables: &[("LOGHOLD_BUILT_STORES", "1")] },
+    Part {
+        name: OTHER_STORES[0],
+        tests: Tests::External("test_seal_stores.py"),
+        variables: &[("LOGHOLD_BUILT_STORES", "1")],
+    },
+    Part {
+        name: OTHER_STORES[1],
+        tests: Tests::External("test_real_input.py"),
+        variables: &[("LOGHOLD_BUILT_STORES", "1")],
+    },
     Part {
         // x 8: 304 cuts.
         name: "power cuts of downloads",

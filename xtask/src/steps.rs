@@ -54,7 +54,11 @@ impl Steps {
     }
 
     /// Runs a step that is never left out, and returns its result.
-    pub(crate) fn make<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    pub(crate) fn make<T>(
+        &mut self,
+        name: &str,
+        step: impl FnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
         let mut made = None;
         self.run(name, || {
             made = Some(step()?);

@@ -74,7 +74,8 @@ fn lint_and_install(
 ) -> Result<Option<String>, String> {
     let may_install = !options.is_install_forbidden;
     std::thread::scope(|scope| {
-        let coming = (!options.is_quick).then(|| scope.spawn(|| toolbox.provide(Gate::External, may_install)));
+        let coming =
+            (!options.is_quick).then(|| scope.spawn(|| toolbox.provide(Gate::External, may_install)));
         if tools::succeeds(Command::new("micromamba").arg("--version")) {
             // If one of these programs is missing, the steps that use it report that.
             drop(toolbox.provide(Gate::Prebuilt, may_install));
@@ -99,7 +100,16 @@ fn joined<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, Strin
 /// and need not check the dependencies again.
 fn documents(root: &Path) -> Result<(), String> {
     let mut command = tools::cargo(root);
-    command.args(["doc", "--quiet", "--workspace", "--all-features", "--no-deps", "--lib", "--bins", "--examples"]);
+    command.args([
+        "doc",
+        "--quiet",
+        "--workspace",
+        "--all-features",
+        "--no-deps",
+        "--lib",
+        "--bins",
+        "--examples",
+    ]);
     tools::run(command.env("RUSTDOCFLAGS", "-D warnings"))
 }
 

@@ -18,6 +18,8 @@ mod owner;
 mod path_report;
 mod progress;
 mod record_range;
+#[cfg(feature = "nats")]
+mod relay;
 mod remote;
 mod runtime;
 mod selection;

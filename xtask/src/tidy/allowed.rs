@@ -199,7 +199,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "what the worker knows of its fleet, for all who ask its process",
     },
     Allowed {
-        file: "crates/relay/src/",
+        file: "crates/loghold/src/relay/",
         kinds: &[Spawns, Clocks],
         reason: "a log that another process writes is followed in a thread; servers that fail are asked again after a pause",
     },

@@ -1,6 +1,5 @@
 //! Tests the hold from outside: as a worker uses it, and with disks, links and servers that misbehave.
 #![expect(clippy::disallowed_methods, reason = "tests look at files as an outsider would")]
-#![expect(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "helpers fail as tests do")]
 
 mod calls;
 mod faults_foreign;

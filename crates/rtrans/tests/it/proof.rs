@@ -1,6 +1,5 @@
 //! Compares the log with a plain vector: crashes, faults, damage, races and random calls. Only the public API
 //! is used, on a simulated disk.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers fail as tests do")]
 
 mod crashes;
 mod damage;

@@ -237,7 +237,6 @@ fn a_hold_can_be_dropped_inside_an_async_task() {
 }
 
 /// Copies a directory like `cp -a`.
-#[expect(clippy::unwrap_used, reason = "a fixture fails as tests do")]
 fn copy_tree(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -251,7 +250,6 @@ fn copy_tree(from: &Path, to: &Path) {
 }
 
 /// Returns a world with chunk 1 in the directory `hold`, a copy of that directory, and options for both.
-#[expect(clippy::unwrap_used, reason = "a fixture fails as tests do")]
 fn two_copies() -> (World, Options) {
     let world = World::new(1);
     let hold = world.open();
@@ -329,7 +327,6 @@ fn rival(world: &World, number: u8) -> DataChunk {
 
 /// Returns chunks 1 and 2 with the same blocks, and options for both directories. Each chunk is in a
 /// directory that was used alone, and has the first sequence number there.
-#[expect(clippy::unwrap_used, reason = "a fixture fails as tests do")]
 fn two_used_apart() -> (World, Options) {
     let world = World::new(3);
     let mut options = world.options();

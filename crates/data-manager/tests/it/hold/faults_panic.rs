@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::hold::fixture::{DATASET, PATIENCE, Said, Stock, assert_nothing_wrong, expect_event, stocked, wide_id};
+use crate::hold::fixture::{
+    DATASET, PATIENCE, Said, Stock, assert_nothing_wrong, expect_event, stocked, wide_id,
+};
 use bytes::Bytes;
 use data_manager::data_chunk::DataChunk;
 use data_manager::data_manager::{DataManagerImpl, Parts};

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::hold::fixture::scripted::{Manner, Scripted, bytes_of, event, options, options_with_mirror, ready};
+use crate::hold::fixture::scripted::{
+    Manner, Scripted, bytes_of, event, options, options_with_mirror, ready,
+};
 use crate::hold::fixture::wide_id;
 use bytes::Bytes;
 use data_manager::assignment::{Assignment, Dropping, Priority};

@@ -59,7 +59,6 @@ fn get(world: &World, hold: &DataManagerImpl, number: u8) {
 }
 
 /// Opens the hold, and checks that both chunks are there and that new ones can be added.
-#[expect(clippy::panic, reason = "it fails as tests do")]
 fn expect_both(world: &World, what: &str) {
     for is_first in [true, false] {
         let hold = DataManagerImpl::open_with(world.options(), Parts::default());

@@ -13,7 +13,6 @@ use crate::hold::fixture::{DATASET, PATIENCE, World, expect_event, files, id, is
 
 const HOUR: Duration = Duration::from_hours(1);
 
-#[expect(clippy::unwrap_used, reason = "a fixture fails as tests do")]
 fn with_two_chunks() -> (World, DataManagerImpl) {
     let world = World::new(2);
     let hold = world.open();

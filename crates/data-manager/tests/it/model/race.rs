@@ -6,7 +6,6 @@ use std::sync::mpsc;
 
 use host::sim::SimDisk;
 
-
 use crate::model::crowd::{CHUNKS, PATIENCE, open, read, write};
 use crate::model::look::{Look, look_at};
 use crate::model::source::{blocks, chunk, dataset, id};

@@ -12,7 +12,6 @@ use data_manager::event::Event;
 use data_manager::verify::Verify;
 use host::sim::{Fault, SimDisk, Times};
 
-
 use crate::model::look::Look;
 use crate::model::source::{Manner, chunk, id};
 use crate::model::world::World;
@@ -333,7 +332,6 @@ fn a_device_that_fails_while_a_start_reads_costs_no_chunk_and_stops_no_start() {
 
 /// Starts the hold while disk calls fail. Returns whether the first failed call was a read that the start can
 /// do without, or `None` if the start ended before that call.
-#[expect(clippy::unwrap_used, reason = "a part of a test, and fails as tests do")]
 fn start_on_a_device_that_fails(call: u64, failing: u64) -> Option<bool> {
     let mut world = World::started(16);
     world.fetch([1, 2, 4]);
@@ -428,7 +426,6 @@ fn who_waits_for_a_deletion_is_told_at_once_that_a_sync_has_failed() {
 
 /// Deletes one chunk and repairs another on a disk where no directory can be renamed. The power is cut at the
 /// given disk call, if any.
-#[expect(clippy::unwrap_used, reason = "a part of a test, and fails as tests do")]
 fn delete_and_heal_in_place(call: Option<u64>) -> World {
     let mut world = World::started(call.unwrap_or_default());
     world.fetch([1, 2, 3]);

@@ -1,11 +1,11 @@
 //! `loghold log relay` and `loghold log replica`: a log on more than one machine.
 
-use relay::{Cluster, Error, Notice, Relay, Replica};
 use rtrans::{Create, Options};
 
 use crate::args::relay::{RelayArguments, StreamArguments};
 use crate::commands::log::{Context, RECORD_BYTES_MAX, of_consumer};
 use crate::exit::{Exit, Failure, Outcome};
+use crate::relay::{Cluster, Error, Notice, Relay, Replica};
 use crate::runtime::{run_until_stopped, runtime_with_threads};
 use crate::settings::Settings;
 use crate::stop_signal::Until;

@@ -1,11 +1,6 @@
 //! Tests data files before and after their use: they are prepared in the background, and used again after a
 //! trim. The disk shows which file it is.
-#![expect(
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::disallowed_methods,
-    reason = "helpers fail as tests do; which file it is, no disk of the product tells"
-)]
+#![expect(clippy::disallowed_methods, reason = "no disk of the product shows which file it is")]
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;

@@ -20,7 +20,8 @@ pub(crate) const TURNS: usize = 4;
 
 /// Returns the share of the run that `LOGHOLD_TURN` numbers, or all items without that variable.
 pub(crate) fn in_turn<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-    let turn = std::env::var("LOGHOLD_TURN").ok().map(|turn| turn.parse::<usize>().expect("a number") % TURNS);
+    let turn =
+        std::env::var("LOGHOLD_TURN").ok().map(|turn| turn.parse::<usize>().expect("a number") % TURNS);
     items.into_iter().skip(turn.unwrap_or(0)).step_by(turn.map_or(1, |_| TURNS))
 }
 

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::error::{Error, Notice};
+use crate::relay::error::{Error, Notice};
 
 /// Earlier servers can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];
@@ -39,26 +39,26 @@ const BARRIERS_MAX: usize = 100;
 
 /// The servers and the stream that keep a log.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The addresses of the servers, such as `nats://one.example:4222`. A server that answers names the
     /// others.
-    pub servers: Vec<String>,
+    pub(crate) servers: Vec<String>,
     /// The name of the stream, which is created if it is missing.
-    pub stream: String,
+    pub(crate) stream: String,
     /// How many servers keep each record of a new stream.
-    pub replicas: usize,
+    pub(crate) replicas: usize,
     /// The monitoring addresses of the servers, such as `one.example:8222`. They show whether a server syncs
     /// before it answers.
-    pub monitors: Vec<String>,
+    pub(crate) monitors: Vec<String>,
     /// A file with credentials, as `nsc` writes it.
-    pub credentials: Option<PathBuf>,
+    pub(crate) credentials: Option<PathBuf>,
     /// PEM files of certificate authorities to trust, in addition to those of the system.
-    pub ca_files: Vec<PathBuf>,
+    pub(crate) ca_files: Vec<PathBuf>,
 }
 
 impl Cluster {
     /// Returns a stream on three servers, at the usual address on this machine.
-    pub fn new(stream: &str) -> Cluster {
+    pub(crate) fn new(stream: &str) -> Cluster {
         Cluster {
             servers: vec!["nats://127.0.0.1:4222".to_owned()],
             stream: stream.to_owned(),

@@ -12,15 +12,6 @@
 //!
 //! A program that appends only waits for its own disk, and never for an election. The relay is a consumer of
 //! the log, and its position says which records the servers have.
-//!
-//! ```no_run
-//! # async fn run() -> Result<(), relay::Error> {
-//! let cluster = relay::Cluster { servers: vec!["nats://one.example:4222".to_owned()], ..relay::Cluster::new("orders") };
-//! let mut relay = relay::Relay::open("/srv/log", "relay", cluster)?;
-//! relay.run(&mut |notice| eprintln!("{notice}")).await?;
-//! # Ok(())
-//! # }
-//! ```
 
 mod cluster;
 mod error;
@@ -28,10 +19,10 @@ mod message;
 mod replica;
 mod sender;
 
-pub use cluster::Cluster;
-pub use error::{Error, Notice};
-pub use replica::Replica;
-pub use sender::Relay;
+pub(crate) use cluster::Cluster;
+pub(crate) use error::{Error, Notice};
+pub(crate) use replica::Replica;
+pub(crate) use sender::Relay;
 
 use std::time::Duration;
 

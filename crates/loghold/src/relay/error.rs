@@ -5,7 +5,7 @@ use std::fmt;
 /// Why a relay or a replica ended. Temporary failures do not end it, and are reported as [`Notice`]s.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Error {
+pub(crate) enum Error {
     /// The log failed.
     #[error(transparent)]
     Log(#[from] rtrans::Error),
@@ -56,7 +56,7 @@ pub enum Error {
 /// What a relay or a replica reports while it runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Notice {
+pub(crate) enum Notice {
     /// It is connected, and the stream ends with this record.
     Connected {
         /// The last record of the stream; 0 for none.

@@ -11,9 +11,9 @@ use async_nats::jetstream::stream::Stream;
 use futures_util::StreamExt;
 use rtrans::{Batch, Likeness, Log, Options, Place, TransId, TypeNo};
 
-use crate::cluster::{Cluster, TAKEN_OVER, passing};
-use crate::error::{Error, Notice};
-use crate::{PAUSE_MAX, PAUSE_MIN, message};
+use crate::relay::cluster::{Cluster, TAKEN_OVER, passing};
+use crate::relay::error::{Error, Notice};
+use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
 /// The highest number of records that are appended with one sync.
 const BATCH: usize = 1024;
@@ -23,7 +23,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 
 /// Keeps a log equal to a stream. No other program may write to this log.
 #[derive(Debug)]
-pub struct Replica {
+pub(crate) struct Replica {
     log: Log,
     cluster: Cluster,
 }
@@ -33,7 +33,7 @@ impl Replica {
     ///
     /// # Errors
     /// Those of [`Log::open`].
-    pub fn open(log: impl AsRef<Path>, options: Options, cluster: Cluster) -> Result<Replica, Error> {
+    pub(crate) fn open(log: impl AsRef<Path>, options: Options, cluster: Cluster) -> Result<Replica, Error> {
         Ok(Replica { log: Log::open_follower(log, options)?, cluster })
     }
 
@@ -41,7 +41,7 @@ impl Replica {
     ///
     /// # Errors
     /// Those that are not temporary.
-    pub async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
         loop {
             // The stream has no last record, so this only returns errors.
             self.receive_up_to(u64::MAX, tell).await?;
@@ -54,7 +54,7 @@ impl Replica {
     ///
     /// # Errors
     /// Those that are not temporary. The call can be repeated.
-    pub async fn take_over(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<u64, Error> {
+    pub(crate) async fn take_over(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<u64, Error> {
         let timeline = self.log.new_timeline()?;
         let mark = || Some((TAKEN_OVER, timeline.to_string()));
         let last = loop {

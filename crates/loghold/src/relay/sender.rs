@@ -14,9 +14,9 @@ use futures_util::stream::FuturesOrdered;
 use rtrans::{Consumer, Likeness, Place, Reader, Record, TransId};
 use tokio::sync::mpsc;
 
-use crate::cluster::{Cluster, TAKEN_OVER, WINDOW, passing};
-use crate::error::{Error, Notice};
-use crate::{PAUSE_MAX, PAUSE_MIN, message};
+use crate::relay::cluster::{Cluster, TAKEN_OVER, WINDOW, passing};
+use crate::relay::error::{Error, Notice};
+use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
 /// How many records are read ahead, and how long to wait for the next one before checking whether anybody
 /// still wants it.
@@ -32,7 +32,7 @@ const COMMIT_TICKS_MAX: u32 = 20;
 /// Sends the records of a log to a stream. It is a consumer of the log, and its position says which records
 /// the servers have.
 #[derive(Debug)]
-pub struct Relay {
+pub(crate) struct Relay {
     log: Reader,
     consumer: Consumer,
     cluster: Cluster,
@@ -49,7 +49,7 @@ impl Relay {
     ///
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
-    pub fn open(log: impl AsRef<Path>, consumer: &str, cluster: Cluster) -> Result<Relay, Error> {
+    pub(crate) fn open(log: impl AsRef<Path>, consumer: &str, cluster: Cluster) -> Result<Relay, Error> {
         let log = Reader::open(log)?;
         let mut consumer = log.consumer(consumer)?;
         if consumer.position().is_none() {
@@ -64,7 +64,7 @@ impl Relay {
     ///
     /// # Errors
     /// Those that are not temporary.
-    pub async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
         let mut pause = PAUSE_MIN;
         loop {
             let before = self.consumer.position();
