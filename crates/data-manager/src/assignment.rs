@@ -3,13 +3,8 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::data_chunk::DataChunk;
-
-/// The priority of a download. Higher ones come first; among equal ones, the shortest download comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-pub struct Priority(pub i32);
+pub use crate::data_chunk::Priority;
 
 /// The whole set of wanted chunks.
 #[derive(Debug, Clone, Default)]

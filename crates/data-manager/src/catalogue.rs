@@ -11,7 +11,7 @@ mod assignment_progress;
 mod away;
 mod disks;
 mod entry;
-mod leases;
+pub(crate) mod leases;
 mod next;
 mod report_status;
 mod reports;
@@ -25,10 +25,12 @@ use host::Clock;
 use tokio::sync::{Notify, broadcast};
 
 use crate::assignment::Dropping;
+use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::chunk_ref::{ChunkRef, Places, ReadyChunk};
-use crate::catalogue::ready_chunks::Published;
+use crate::catalogue::entry::{Actual, Entry};
+use crate::catalogue::ready_chunks::{Published, ReadyChunks};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::{Hidden, Record};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::{EVENTS_BEHIND_MAX, Event, Watch};
 use crate::lease::{Lease, LeaseStatus, milliseconds_of};
@@ -36,13 +38,10 @@ use crate::status::ChunkStatus;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard};
 
-use self::assignment_progress::AssignmentProgress;
 pub(crate) use self::disks::{Disks, Room};
-use self::entry::{Actual, Entry};
 pub(crate) use self::entry::{Fault, HiddenCopy, Staged, Wanted};
 pub(crate) use self::leases::{LeaseChange, LeaseWork, Loaded, Moment};
 pub(crate) use self::next::{Turn, UNKNOWN_BYTES};
-use self::ready_chunks::ReadyChunks;
 pub(crate) use self::state::{Action, Effects, Intent, Removal, State, sorted};
 
 /// The longest time that a disk may take to write a lease.

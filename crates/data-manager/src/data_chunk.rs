@@ -126,3 +126,7 @@ impl fmt::Debug for HexId<'_> {
 pub fn parse_hex_id(text: &str) -> Option<[u8; 32]> {
     parse_hex_digest(text.strip_prefix("0x").unwrap_or(text))
 }
+
+/// The priority of a download. Higher ones come first; among equal ones, the shortest download comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+pub struct Priority(pub i32);

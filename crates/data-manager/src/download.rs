@@ -4,11 +4,9 @@ pub(crate) mod bandwidth;
 pub(crate) mod fetch;
 pub(crate) mod job;
 pub(crate) mod part_map;
-pub(crate) mod plan;
-pub(crate) mod range_writer;
+pub(crate) mod range;
 pub(crate) mod scheduler;
 pub(crate) mod staging;
-pub(crate) mod throughput;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +18,7 @@ use crate::data_source::SourceErrorKind;
 use crate::digest::{segment_count, segment_range};
 use crate::download::fetch::fetch_run;
 use crate::download::job::{Job, StagedFile};
-use crate::download::plan::FilePlan;
+use crate::download::range::FilePlan;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::tasks::blocking;
 

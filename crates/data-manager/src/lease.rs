@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::catalogue::leases::milliseconds;
 use crate::data_chunk::ChunkId;
 use crate::file_spec::shown;
 
@@ -96,10 +97,6 @@ impl LeaseRecord {
 /// Returns a wall clock time as leases store it.
 pub(crate) fn milliseconds_of(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, milliseconds)
-}
-
-pub(crate) fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn time_of(ms: u64) -> SystemTime {

@@ -97,7 +97,6 @@ pub mod status;
 pub mod suggestion;
 pub mod verify;
 
-mod cancel;
 mod catalogue;
 mod data_dir;
 mod data_dirs;

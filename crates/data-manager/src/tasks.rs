@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::sync::SetOnce;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 
-use crate::cancel::Cancel;
 use crate::catalogue::{Action, Intent, Wakeup};
 use crate::data_dir::publisher::{Publisher, Target, Work};
 use crate::download::job::Shared;
@@ -279,5 +279,25 @@ pub(crate) fn blocking<R>(work: impl FnOnce() -> R) -> R {
         tokio::task::block_in_place(work)
     } else {
         work()
+    }
+}
+
+/// A flag that tells a running task to stop. Each of its clones can set it, and none can reset it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cancel(Arc<SetOnce<()>>);
+
+impl Cancel {
+    pub(crate) fn cancel(&self) {
+        // An error means that the flag was set before.
+        drop(self.0.set(()));
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.0.initialized()
+    }
+
+    /// Waits until the flag is set.
+    pub(crate) async fn cancelled(&self) {
+        self.0.wait().await;
     }
 }

@@ -30,14 +30,13 @@
 
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
-pub use disk::{Disk, Entry, Kind, Space, Stat, if_there, is_of_stranger, lacks_handles};
+pub use disk::{Disk, Entry, Kind, Space, Stat, if_there, is_of_stranger, is_unpublished, lacks_handles};
 pub use file::{File, Map};
 pub use limits::{
     RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
     spare_handles, sync_all_tells_failures,
 };
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
-pub use publish::is_unpublished;
 pub use scheduling::Scheduling;
 pub use watch::Watch;
 
@@ -51,7 +50,6 @@ mod file;
 mod limits;
 mod lock;
 mod media;
-mod publish;
 mod real;
 mod scheduling;
 #[cfg(feature = "sim")]

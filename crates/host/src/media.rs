@@ -1,5 +1,5 @@
 //! `Media`: what a disk must be able to do, so that the real and the simulated one are interchangeable. It
-//! has no compound operations: these are written once for both, in `publish`.
+//! has no compound operations: these are written once for both, in `disk`.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use crate::blocks::Blocks;
-use crate::disk::{Entry, Space, Stat};
+use crate::disk::{Entry, Open, Space, Stat};
 use crate::lock::{DirLock, LockError};
 use crate::real::Mapped;
 use crate::watch::Events;
 
-/// One directory tree. All paths were checked by `path::inside`: they are relative, with plain components
+/// One directory tree. All paths were checked by `disk::inside`: they are relative, with plain components
 /// only, and the empty one is the root.
 pub(crate) trait Media: fmt::Debug + Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
@@ -64,17 +64,6 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn names(&self) -> io::Result<u64>;
     /// Maps the first `len` bytes. Returns `None` if it is better to read them.
     fn map(&self, len: u64) -> io::Result<Option<Mapped>>;
-}
-
-/// How a file is opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Open {
-    /// An existing file, for reading.
-    Read,
-    /// An existing file, for reading and writing.
-    Edit,
-    /// A file that does not exist yet, for reading and writing.
-    Create,
 }
 
 /// What a rename does if the target exists.

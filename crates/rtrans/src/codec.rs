@@ -6,8 +6,6 @@ use flate2::Compression;
 use flate2::read::ZlibDecoder;
 use flate2::write::ZlibEncoder;
 
-use crate::parameters::Codec;
-
 /// The default level of Zstandard. For zlib the default is used as well.
 const ZSTD_LEVEL: i32 = 3;
 
@@ -66,6 +64,32 @@ pub(crate) fn inflate(packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     let limit = u64::try_from(bytes_max).ok()?.checked_add(1)?;
     ZlibDecoder::new(packed).take(limit).read_to_end(&mut raw).ok()?;
     (raw.len() <= bytes_max).then_some(raw)
+}
+
+/// How payloads are compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Codec {
+    /// No compression.
+    #[default]
+    None = 0,
+    /// zlib (RFC 1950).
+    Zlib = 1,
+    /// LZ4 blocks.
+    Lz4 = 2,
+    /// Zstandard.
+    Zstd = 3,
+}
+
+impl Codec {
+    /// Returns the codec with this number, as in `need_compress`.
+    pub fn from_number(number: u16) -> Option<Codec> {
+        [Codec::None, Codec::Zlib, Codec::Lz4, Codec::Zstd].into_iter().find(|codec| codec.number() == number)
+    }
+
+    /// Returns the number of the codec, as in `need_compress`.
+    pub fn number(self) -> u16 {
+        self as u16
+    }
 }
 
 #[cfg(test)]

@@ -58,17 +58,6 @@ on_disk! {
     }
 }
 
-impl Position {
-    /// Moves the position to the present timeline. Records that were rolled back since no longer count.
-    pub(crate) fn rebased(self, timelines: &Timelines) -> Position {
-        let transid =
-            timelines.rolled_back_to(self.timeline).map_or(self.transid, |after| self.transid.min(after));
-        // A higher number is from a future that a log does not know after it was restored from a backup.
-        let timeline = if timelines.is_ahead(self.timeline) { self.timeline } else { timelines.current() };
-        Position { transid, timeline, ..self }
-    }
-}
-
 /// Everything that a log remembers besides its records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogState {

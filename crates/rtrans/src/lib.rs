@@ -56,6 +56,7 @@ mod unshare;
 pub use host::Scheduling;
 
 pub use append::{Ack, AppendKey, Appended, Batch, KeyedAppend, Ticket};
+pub use codec::Codec;
 pub use error::{Corruption, Error};
 pub use ids::{NoPlace, Place, TransId, TypeNo};
 pub use log::Log;
@@ -68,7 +69,7 @@ pub use maintenance::repair::{Action, Plan, Repaired, plan_repair, repair, repai
 pub use maintenance::retention::{Blocker, Consumers, Retention, Trimmed};
 pub use metrics::Metrics;
 pub use options::{Create, Level, Options, Threads, WhenFull};
-pub use parameters::{Codec, Parameters};
+pub use parameters::Parameters;
 pub use read::consumer::{Consumer, ConsumerStatus};
 pub use read::follow::{Follow, FollowStop};
 pub use read::reader::{Moment, Reader};

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use crate::bytes::{crc32, on_disk, put};
+use crate::codec::Codec;
 use crate::error::{Corruption, Error};
 
 /// The size of an index entry of the original program, whatever its metadata says.
@@ -47,32 +48,6 @@ on_disk! {
         pub data_blk_size: u32 at 22,
         /// 0 no compression, 1 zlib; format 2 also takes 2 LZ4 and 3 Zstandard.
         pub need_compress: u16 at 26,
-    }
-}
-
-/// How payloads are compressed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Codec {
-    /// No compression.
-    #[default]
-    None = 0,
-    /// zlib (RFC 1950).
-    Zlib = 1,
-    /// LZ4 blocks.
-    Lz4 = 2,
-    /// Zstandard.
-    Zstd = 3,
-}
-
-impl Codec {
-    /// Returns the codec with this number, as in `need_compress`.
-    pub fn from_number(number: u16) -> Option<Codec> {
-        [Codec::None, Codec::Zlib, Codec::Lz4, Codec::Zstd].into_iter().find(|codec| codec.number() == number)
-    }
-
-    /// Returns the number of the codec, as in `need_compress`.
-    pub fn number(self) -> u16 {
-        self as u16
     }
 }
 

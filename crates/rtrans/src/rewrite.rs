@@ -2,14 +2,12 @@
 //! bytes that count as written although they may not be on disk.
 
 use std::ops::Range;
-use std::{io, iter, mem};
+use std::{iter, mem};
 
 use host::File;
 
 use crate::error::Error;
-
-/// How many bytes are written at a time, in whole blocks. Larger writes are slower on some machines.
-pub(crate) const WRITE_BYTES: usize = 64 << 10;
+use crate::store::in_pieces;
 
 /// The bytes between two multiples of this are all read before any of them is written.
 ///
@@ -55,18 +53,4 @@ pub(crate) fn windows(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
 /// Returns the length of a window in bytes.
 pub(crate) fn bytes_in(window: &Range<u64>) -> usize {
     usize::try_from(window.end.saturating_sub(window.start)).unwrap_or(usize::MAX)
-}
-
-/// Calls `write` for pieces of some bytes, with the offset of each.
-pub(crate) fn in_pieces(
-    bytes: &[u8],
-    offset: u64,
-    write: impl Fn(&[u8], u64) -> io::Result<()>,
-) -> Result<(), Error> {
-    let mut at = offset;
-    for piece in bytes.chunks(WRITE_BYTES) {
-        write(piece, at)?;
-        at += piece.len() as u64;
-    }
-    Ok(())
 }

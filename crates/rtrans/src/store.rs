@@ -1,6 +1,7 @@
 //! `Store` and `Segments`: the writing side and the reading side of a log, for both formats.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -59,7 +60,7 @@ impl Store {
         if outgoing.first != self.next() {
             // A hole or a repeated id would stay in the log for ever.
             let what = format!("bug: record {} was to be written as record {}", outgoing.first, self.next());
-            return Err(std::io::Error::other(what).into());
+            return Err(io::Error::other(what).into());
         }
         self.state().adjust(&mut outgoing.controls);
         match self {
@@ -399,4 +400,21 @@ pub(crate) fn adopt_positions(
         store.write_controls(controls)?;
     }
     Ok(clamped)
+}
+
+/// How many bytes are written at a time, in whole blocks. Larger writes are slower on some machines.
+pub(crate) const WRITE_BYTES: usize = 64 << 10;
+
+/// Calls `write` for pieces of some bytes, with the offset of each.
+pub(crate) fn in_pieces(
+    bytes: &[u8],
+    offset: u64,
+    write: impl Fn(&[u8], u64) -> io::Result<()>,
+) -> Result<(), Error> {
+    let mut at = offset;
+    for piece in bytes.chunks(WRITE_BYTES) {
+        write(piece, at)?;
+        at += piece.len() as u64;
+    }
+    Ok(())
 }

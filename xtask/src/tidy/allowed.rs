@@ -148,7 +148,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the real disk, which learns once whether access times can stay as they are",
     },
     Allowed {
-        file: "crates/host/src/real/lock.rs",
+        file: "crates/host/src/lock.rs",
         kinds: &[Locks],
         reason: "a lock file that was deleted is replaced below one that is held",
     },

@@ -8,7 +8,7 @@ use crate::catalogue::entry::{Actual, Entry, Fault, HiddenCopy, Wanted};
 use crate::catalogue::leases::Leases;
 use crate::catalogue::state::{Action, Effects, Intent, State, sorted};
 use crate::data_chunk::ChunkId;
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::{Hidden, Record};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
 

@@ -5,15 +5,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::assignment::Priority;
-use crate::cancel::Cancel;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::next::{Turn, UNKNOWN_BYTES};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::{Hidden, Record};
 use crate::download::job::StagingProgress;
 use crate::download_error::DownloadError;
 use crate::error::{Error, ErrorKind, Result};
 use crate::file_spec::CheckedChunk;
+use crate::tasks::Cancel;
 
 /// A chunk that is wanted, with its priority.
 #[derive(Debug, Clone)]

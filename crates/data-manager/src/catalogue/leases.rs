@@ -11,9 +11,7 @@ use crate::data_chunk::{ChunkId, hex_id};
 use crate::data_dir::lease_file;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
-use crate::lease::{
-    LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, Lease, LeaseRecord, LeaseStatus, milliseconds,
-};
+use crate::lease::{LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, Lease, LeaseRecord, LeaseStatus};
 
 /// The time between two attempts to remove a lease's file.
 const END_RETRY: Duration = Duration::from_secs(30);
@@ -437,6 +435,10 @@ impl State {
         };
         self.leases.known.values().map(status).collect()
     }
+}
+
+pub(crate) fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::assignment::Priority;
-use crate::cancel::Cancel;
 use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::away::is_held;
 use crate::catalogue::entry::{Actual, Entry, Staged};
+use crate::catalogue::leases::milliseconds;
 use crate::catalogue::state::{Action, Effects, Intent, Removal, State, sorted};
 use crate::data_chunk::ChunkId;
 use crate::download::job::{Order, StagingProgress};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
-use crate::lease::milliseconds;
+use crate::tasks::Cancel;
 
 /// The most removals at once. Most of them wait for a sync, which they share.
 const REMOVING_MAX: usize = 128;

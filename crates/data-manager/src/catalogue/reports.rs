@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::catalogue::entry::{Actual, Content, Entry, Staged};
 use crate::catalogue::state::{Effects, Intent, Removal, State};
 use crate::data_chunk::ChunkId;
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::{Hidden, Record};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
 

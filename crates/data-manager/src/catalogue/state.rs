@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::assignment::Dropping;
-use crate::cancel::Cancel;
 use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::disks::Disks;
@@ -19,11 +18,12 @@ use crate::catalogue::leases::{LeaseWork, Leases};
 use crate::catalogue::next::Queue;
 use crate::catalogue::ready_chunks::ReadyChunks;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::{Hidden, Record};
 use crate::download::job::Order;
 use crate::error::Result;
 use crate::event::Event;
 use crate::status::Totals;
+use crate::tasks::Cancel;
 
 /// The desired and the actual state of every chunk.
 ///

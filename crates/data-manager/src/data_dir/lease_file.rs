@@ -10,12 +10,12 @@ use host::{Disk, Kind, if_there};
 use serde::{Deserialize, Serialize};
 
 use crate::catalogue::Loaded;
+use crate::catalogue::leases::milliseconds;
 use crate::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use crate::data_dir::faults::is_damage;
-use crate::data_dir::{layout, read_uncached, summed_json};
+use crate::data_dir::{layout, manifest, read_uncached};
 use crate::lease::{
     LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, LIFETIMES, LeaseRecord, check_name, check_owner,
-    milliseconds,
 };
 
 const FORMAT: u32 = 1;
@@ -51,7 +51,7 @@ pub(crate) enum LeaseFault {
 
 /// Returns the contents of a lease's file.
 pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
-    summed_json::encode(&Document {
+    manifest::encode_with_sum(&Document {
         format: FORMAT,
         name: record.name.to_string(),
         owner: record.owner.clone(),
@@ -64,7 +64,7 @@ pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
 
 /// Parses a lease's file. The error says what is wrong with it.
 pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
-    summed_json::check_sum(bytes)?;
+    manifest::check_sum(bytes)?;
     let document: Document =
         serde_json::from_slice(bytes).map_err(|error| format!("it is not a lease's document: {error}"))?;
     if document.format != FORMAT {

@@ -1,4 +1,6 @@
-//! `_chunk.json`: the manifest of a published chunk, next to its files. Other programs may read it too.
+//! `_chunk.json`: the manifest of a published chunk, next to its files. Other programs may read it too. Like the
+//! file of a lease it ends in its own checksum, which a few lines of script can verify. The checksum is verified
+//! before anything else is read.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -9,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
-use crate::data_dir::record::Record;
-use crate::data_dir::{faults, layout, read_file, summed_json};
+use crate::data_dir::index::Record;
+use crate::data_dir::{faults, layout, read_file};
 use crate::data_source::redacted;
 use crate::digest::{Algorithm, Sum, parse_hex_digest};
 use crate::file_spec::{check_file_names, shown};
@@ -112,7 +114,7 @@ impl Manifest {
             files: self.files.iter().map(DocumentFile::of).collect(),
             published_unix: self.published_unix,
         };
-        summed_json::encode(&document)
+        encode_with_sum(&document)
     }
 
     /// Parses a document. The error says what is wrong with it.
@@ -120,7 +122,7 @@ impl Manifest {
         if bytes.len() > BYTES_MAX {
             return Err(format!("it has {} bytes, and at most {BYTES_MAX} are read", bytes.len()));
         }
-        summed_json::check_sum(bytes)?;
+        check_sum(bytes)?;
         let document: Document = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is not a chunk's document: {error}"))?;
         if !FORMATS.contains(&document.format) {
@@ -173,6 +175,37 @@ impl DocumentFile {
             self.sha256.as_deref().map(|text| parse_hex_digest(text).ok_or("sha256 is not 64 hex digits"));
         let (sum, sha256) = (sum.map_err(bad)?, sha256.transpose().map_err(bad)?);
         Ok(ManifestFile { name: self.name, size: self.size, sum, sha256, url: self.url })
+    }
+}
+
+/// The bytes around the checksum, which is the last field of the document.
+const CHECK_BEFORE: &[u8] = b",\n  \"check\": \"";
+const CHECK_AFTER: &[u8] = b"\"\n}\n";
+
+/// Returns the document with its checksum, formatted for people. The same document always gives the same
+/// bytes.
+pub(crate) fn encode_with_sum(document: &impl Serialize) -> Vec<u8> {
+    let mut bytes = serde_json::to_vec_pretty(document).expect("numbers, strings and lists become JSON");
+    bytes.truncate(bytes.len().saturating_sub(b"\n}".len()));
+    let sum = crc32fast::hash(&bytes);
+    bytes.extend_from_slice(CHECK_BEFORE);
+    bytes.extend_from_slice(format!("{sum:08x}").as_bytes());
+    bytes.extend_from_slice(CHECK_AFTER);
+    bytes
+}
+
+/// Verifies the checksum. It covers every byte before the comma in front of it, so that other programs can
+/// compute it too.
+pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
+    let not_ours = "it does not end in the field `check`: it is cut off, or another program wrote it";
+    let rest = bytes.strip_suffix(CHECK_AFTER).ok_or(not_ours)?;
+    let (rest, found) = rest.split_last_chunk::<8>().ok_or(not_ours)?;
+    let covered = rest.strip_suffix(CHECK_BEFORE).ok_or(not_ours)?;
+    let sum = format!("{:08x}", crc32fast::hash(covered));
+    if found == sum.as_bytes() {
+        Ok(())
+    } else {
+        Err(format!("its sum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
     }
 }
 

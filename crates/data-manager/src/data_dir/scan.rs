@@ -1,17 +1,16 @@
 //! Finds the chunks in a data directory, in our layout and in those of other programs.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::vec;
+use std::{io, vec};
 
 use host::{Disk, Entry, Kind};
 use sha2::{Digest, Sha256};
 
 use crate::data_chunk::{ChunkId, dataset_id, hex_id};
 use crate::data_dir::faults::{invalid, is_proof};
+use crate::data_dir::index::Record;
 use crate::data_dir::layout::{self, ChunkKey, ForeignChunk, ForeignDataset};
 use crate::data_dir::manifest::Manifest;
-use crate::data_dir::record::Record;
 use crate::file_spec::{FILES_MAX, check_file_names};
 
 /// Our layout has four levels of directories, and the others have fewer.

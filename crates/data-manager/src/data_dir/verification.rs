@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use crate::catalogue::{State, sorted};
 use crate::data_chunk::ChunkId;
+use crate::data_dir::index::Record;
 use crate::data_dir::manifest::Manifest;
-use crate::data_dir::record::Record;
 use crate::data_dir::{LocalDataSource, faults, recheck, scan};
 use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, file_sum, segment_count, segment_len};
 use crate::download::bandwidth::Bandwidth;

@@ -11,12 +11,11 @@ use host::Clock;
 use tokio::sync::{Notify, Semaphore};
 use url::Url;
 
-use crate::cancel::Cancel;
 use crate::catalogue::{DataCatalogue, Turn, UNKNOWN_BYTES, Wanted};
 use crate::data_chunk::hex_id;
 use crate::data_source::{FetchRequest, redacted};
 use crate::download::bandwidth::Bandwidth;
-use crate::download::plan::FilePlan;
+use crate::download::range::FilePlan;
 use crate::download::scheduler::{RequestScheduler, source_of};
 use crate::download::staging::Staging;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
@@ -25,6 +24,7 @@ use crate::file_spec::{CheckedChunk, FileSpec, shown};
 use crate::options::Mirror;
 use crate::sources::Sources;
 use crate::sync::lock;
+use crate::tasks::Cancel;
 
 /// Each earlier failure of a chunk puts its requests this much later in the queue.
 const RETRY_AFTER: Duration = Duration::from_mins(1);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::node::SLOTS_MAX;
+use super::SLOTS_MAX;
 use super::*;
 use crate::catalogue::chunk_ref::tests::ready_chunk;
 

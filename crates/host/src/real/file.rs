@@ -1,25 +1,26 @@
 //! One open file of the machine, and its bytes if they are mapped into memory. Only regular files are accepted, because a
 //! pipe or a device could block or do harm.
 
-use std::fs;
-use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::OnceLock;
+use std::{fs, io};
 
 use memmap2::{Mmap, MmapOptions};
 use rustix::fs::{
-    Advice, AtFlags, FallocateFlags, FileType, IFlags, Mode, OFlags, Stat, Statx, StatxFlags, fadvise,
-    fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open, statx,
+    Advice, AtFlags, CWD, FallocateFlags, FileType, IFlags, Mode, OFlags, Stat, Statx, StatxFlags, fadvise,
+    fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open, statat,
+    statx,
 };
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
-use super::{file_system_of, is_remote};
 use crate::blocks::{Blocks, into_block};
 use crate::disk::not_regular;
 use crate::file::File;
 use crate::limits::spare_handles;
 use crate::media::Content;
+use crate::real::{file_system_of, is_remote};
 
 /// File systems that are known to be faster without the page cache, and to keep it the same as the device.
 /// Those over a network or over another file system may not.
@@ -246,5 +247,15 @@ impl Mapped {
         let end = start.checked_add(buffer.len())?;
         buffer.copy_from_slice(self.0.get(start..end)?);
         Some(())
+    }
+}
+
+/// Returns true if a path leads to this open directory.
+pub(crate) fn leads_to(path: &Path, dir: impl AsFd) -> io::Result<bool> {
+    let own = fstat(dir)?;
+    match retry_on_intr(|| statat(CWD, path, AtFlags::empty())) {
+        Ok(there) => Ok((there.st_dev, there.st_ino) == (own.st_dev, own.st_ino)),
+        Err(Errno::NOENT | Errno::NOTDIR) => Ok(false),
+        Err(errno) => Err(errno.into()),
     }
 }

@@ -1,11 +1,12 @@
-//! The disk of the machine: system calls below one open root directory.
+//! The disk of the machine: system calls below one open root directory. Paths are opened without any symbolic
+//! link on the way. New files belong to the directory's owner, even if root creates them, and also to its group
+//! if the directory is shared.
 
-mod beneath;
 mod file;
-pub(crate) mod file_owner;
-mod lock;
 
+use std::error::Error;
 use std::ffi::{CStr, OsStr, OsString};
+use std::fmt;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -17,27 +18,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, RawDir, RenameFlags, fstat, fstatfs, fstatvfs, fsync, linkat, mkdirat,
-    open, openat, renameat, renameat_with, statat, syncfs, unlinkat,
+    AtFlags, FileType, Gid, Mode, OFlags, RawDir, RenameFlags, ResolveFlags, Uid, fchmod, fchown, fstat,
+    fstatfs, fstatvfs, fsync, linkat, mkdirat, open, openat, openat2, renameat, renameat_with, statat,
+    syncfs, unlinkat,
 };
 use rustix::io::{Errno, retry_on_intr};
+use rustix::process::geteuid;
 
-use crate::disk::{Entry, Kind, Space, Stat, not_regular};
-use crate::lock::{DirLock, LockError};
-use crate::media::{Content, Media, Onto, Open};
+use crate::disk::{Entry, Kind, Open, Space, Stat, invalid, not_regular, split};
+use crate::lock::{DirLock, LockError, RealLock, RootLock};
+use crate::media::{Content, Media, Onto};
+use crate::real::file::{RealFile, regular};
 use crate::watch::Events;
 
-use beneath::Beneath;
-pub(crate) use file::Mapped;
-use file::{RealFile, regular};
-use file_owner::{FileOwner, ForeignOwner};
-pub(crate) use lock::RootLock;
-use lock::{RealLock, leads_to};
+pub(crate) use file::{Mapped, leads_to};
 
 /// The permissions of new directories and files. The process's umask reduces them, and the root is closed to
 /// others in any case.
 const DIR_MODE: Mode = Mode::from_raw_mode(0o777);
-const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
+pub(crate) const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
 
 /// The names of file systems, by the numbers that the kernel gives them (linux/magic.h).
 const FILE_SYSTEMS: [(u64, &str); 10] = [
@@ -56,7 +55,7 @@ const FILE_SYSTEMS: [(u64, &str); 10] = [
 const READ_DIR: OFlags = OFlags::DIRECTORY;
 /// How many bytes of names are read at once, which is enough for some hundreds of names.
 const LISTED_BYTES: usize = 16 << 10;
-const ROOT_FLAGS: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
+pub(crate) const ROOT_FLAGS: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 
 /// Returns the name of the file system of an open file; "other" for an unknown one.
 fn file_system_of(open: impl AsFd) -> io::Result<&'static str> {
@@ -68,7 +67,7 @@ fn file_system_of(open: impl AsFd) -> io::Result<&'static str> {
 /// have no effect there.
 const REMOTE: [&str; 3] = ["nfs", "fuse", "other"];
 
-fn is_remote(open: impl AsFd) -> bool {
+pub(crate) fn is_remote(open: impl AsFd) -> bool {
     file_system_of(open).is_ok_and(|name| REMOTE.contains(&name))
 }
 
@@ -390,3 +389,228 @@ fn kind_of(file_type: FileType) -> Kind {
         _ => Kind::Other,
     }
 }
+
+const DIR_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
+
+/// The open root. Its content is reached from here, even if the directory is moved or links are placed above
+/// it.
+#[derive(Debug)]
+pub(crate) struct Beneath {
+    root: OwnedFd,
+    resolve: Resolve,
+}
+
+/// What ensures that a path stays below the root and contains no link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Resolve {
+    /// The kernel, in one call.
+    Kernel,
+    /// This program, which opens one component after the other, because the kernel is too old or a sandbox
+    /// forbids the call.
+    Walk,
+}
+
+impl Beneath {
+    pub(crate) fn open(root: &Path) -> io::Result<Beneath> {
+        let root = open(root, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let probe = openat2(&root, ".", DIR_FLAGS | OFlags::CLOEXEC, Mode::empty(), beneath());
+        let resolve = if probe.is_ok() { Resolve::Kernel } else { Resolve::Walk };
+        Ok(Beneath { root, resolve })
+    }
+
+    pub(crate) fn root(&self) -> BorrowedFd<'_> {
+        self.root.as_fd()
+    }
+
+    /// Opens a path; the empty one is the root. The flags need no `NOFOLLOW`, because links are never
+    /// followed.
+    pub(crate) fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
+        let flags = flags | OFlags::CLOEXEC;
+        let opened = match self.resolve {
+            Resolve::Kernel => {
+                let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+                retry_on_intr(|| openat2(&self.root, path, flags, mode, beneath()))
+            }
+            Resolve::Walk => self.walk(path, flags, mode),
+        };
+        opened.map_err(|errno| if errno == Errno::LOOP { link_refused() } else { errno.into() })
+    }
+
+    /// Returns the open directory that contains an entry, and the entry's name, so that the entry can be
+    /// created, moved or removed.
+    pub(crate) fn parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
+        let (parent, name) = split(path)?;
+        Ok((self.open_at(parent, DIR_FLAGS, Mode::empty())?, Path::new(name)))
+    }
+
+    fn walk(&self, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
+        let mut dir: Option<OwnedFd> = None;
+        let mut components = path.components().peekable();
+        while let Some(component) = components.next() {
+            let at = dir.as_ref().unwrap_or(&self.root).as_fd();
+            let name = Path::new(component.as_os_str());
+            if components.peek().is_none() {
+                return open_component(at, name, flags, mode);
+            }
+            dir = Some(open_component(at, name, DIR_FLAGS | OFlags::CLOEXEC, Mode::empty())?);
+        }
+        open_component(self.root.as_fd(), Path::new("."), flags, mode)
+    }
+}
+
+fn beneath() -> ResolveFlags {
+    ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS
+}
+
+/// Opens one component. A link in the place of a directory is reported as a link, as the kernel does.
+fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
+    match retry_on_intr(|| openat(at, name, flags | OFlags::NOFOLLOW, mode)) {
+        Err(Errno::NOTDIR) => match statat(at, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink => Err(Errno::LOOP),
+            _ => Err(Errno::NOTDIR),
+        },
+        opened => opened,
+    }
+}
+
+fn link_refused() -> io::Error {
+    invalid("a symbolic link is on the way, and links are not followed")
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "the trees under test are planted behind the disk's back")]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use rustix::fs::mkdirat;
+
+    use super::*;
+
+    fn both(root: &Path) -> [Beneath; 2] {
+        [Resolve::Kernel, Resolve::Walk].map(|resolve| Beneath { resolve, ..Beneath::open(root).unwrap() })
+    }
+
+    #[test]
+    fn a_link_on_any_level_is_refused_by_the_kernel_and_by_the_walk() {
+        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::create_dir_all(inside.path().join("a/b")).unwrap();
+        fs::create_dir_all(outside.path().join("b/c")).unwrap();
+        symlink(outside.path(), inside.path().join("link")).unwrap();
+        symlink(outside.path(), inside.path().join("a/link")).unwrap();
+        symlink(outside.path().join("b/c"), inside.path().join("a/b/link")).unwrap();
+        for beneath in both(inside.path()) {
+            for path in ["link", "link/b", "link/b/c", "a/link", "a/link/b", "a/b/link"] {
+                let refused = beneath.open_at(Path::new(path), OFlags::DIRECTORY, Mode::empty());
+                assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidInput, "{path} {beneath:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_kernel_and_the_walk_open_the_same_and_fail_the_same() {
+        let root = tempfile::tempdir().unwrap();
+        for beneath in both(root.path()) {
+            let name = format!("{:?}", beneath.resolve);
+            let open =
+                |path: &str, flags| beneath.open_at(&Path::new(&name).join(path), flags, Mode::empty());
+            let (parent, leaf) = beneath.parent(Path::new(&name)).unwrap();
+            mkdirat(parent, leaf, Mode::RWXU).unwrap();
+            open("", OFlags::DIRECTORY).unwrap();
+            beneath.open_at(Path::new(""), OFlags::DIRECTORY, Mode::empty()).unwrap();
+            let file = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+            beneath.open_at(&Path::new(&name).join("file"), file, Mode::RUSR | Mode::WUSR).unwrap();
+            open("file", OFlags::RDONLY).unwrap();
+            for (path, flags, kind) in [
+                ("nothing", OFlags::RDONLY, ErrorKind::NotFound),
+                ("nothing/below", OFlags::RDONLY, ErrorKind::NotFound),
+                ("file", OFlags::DIRECTORY, ErrorKind::NotADirectory),
+                ("file/below", OFlags::RDONLY, ErrorKind::NotADirectory),
+            ] {
+                assert_eq!(open(path, flags).unwrap_err().kind(), kind, "{path} {name}");
+            }
+        }
+    }
+}
+
+/// To whom new files in a directory belong.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FileOwner {
+    /// The owner of the directory.
+    uid: u32,
+    /// The directory's owner and group, if root creates files for another user.
+    other: Option<(Uid, Gid)>,
+    /// True if the directory passes on its group, and the group may write in it.
+    is_shared: bool,
+}
+
+impl FileOwner {
+    pub(crate) fn of(dir: impl AsFd) -> io::Result<FileOwner> {
+        let stat = fstat(dir)?;
+        let mode = Mode::from_raw_mode(stat.st_mode);
+        let is_for_other = geteuid().is_root() && stat.st_uid != 0;
+        Ok(FileOwner {
+            uid: stat.st_uid,
+            other: is_for_other.then_some((Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid))),
+            is_shared: mode.contains(Mode::SGID | Mode::WGRP),
+        })
+    }
+
+    /// Returns true if new files stay as they are created.
+    pub(crate) fn is_noop(&self) -> bool {
+        self.other.is_none() && !self.is_shared
+    }
+
+    /// Gives a new file to its owner. If the system forbids this (a container without the right, a file
+    /// server), the file stays as it was created.
+    pub(crate) fn apply_to(&self, made: impl AsFd) {
+        drop(self.try_apply_to(made));
+    }
+
+    fn try_apply_to(&self, made: impl AsFd) -> io::Result<()> {
+        if let Some((owner, group)) = self.other {
+            fchown(&made, Some(owner), Some(group))?;
+        }
+        if self.is_shared {
+            let rights = fstat(&made)?.st_mode & 0o7777;
+            fchmod(&made, Mode::from_raw_mode(rights | (rights & 0o700) >> 3))?;
+        }
+        Ok(())
+    }
+}
+
+/// The error if something that another user created below a root has denied permission.
+#[derive(Debug)]
+pub(crate) struct ForeignOwner {
+    /// The user who created it.
+    owner: u32,
+    file_owner: FileOwner,
+    root: PathBuf,
+}
+
+impl ForeignOwner {
+    /// Returns the error for something that belongs to `owner`, or `None` if it belongs to the right user.
+    pub(crate) fn find(owner: u32, file_owner: FileOwner, root: &Path) -> Option<ForeignOwner> {
+        let expected = if file_owner.is_shared { geteuid().as_raw() } else { file_owner.uid };
+        (owner != expected).then(|| ForeignOwner { owner, file_owner, root: root.to_owned() })
+    }
+}
+
+impl fmt::Display for ForeignOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (owner, expected, root) = (self.owner, self.file_owner.uid, self.root.display());
+        if self.file_owner.is_shared {
+            return write!(
+                f,
+                "Permission denied: user {owner} has made it, and its group may not use it; as root, \
+                 `chmod -R g+rwX {root}` lets the group"
+            );
+        }
+        write!(
+            f,
+            "Permission denied: user {owner} has made it, in a directory of user {expected}; as root, \
+             `chown -R --reference={root} {root}` gives it back"
+        )
+    }
+}
+
+impl Error for ForeignOwner {}

@@ -6,8 +6,8 @@ use std::{fmt, io};
 
 use rustix::io::Errno;
 
-use super::names::FileId;
-use crate::media::Open;
+use crate::disk::Open;
+use crate::sim::names::FileId;
 
 /// How a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

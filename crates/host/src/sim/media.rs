@@ -8,16 +8,16 @@ use std::{io, process};
 
 use rustix::io::Errno;
 
-use super::SimDisk;
-use super::content::PAGE_BYTES;
-use super::fault::{Call, Verdict};
-use super::names::FileId;
-use super::state::{State, Sync};
 use crate::blocks::Blocks;
-use crate::disk::{Entry, Space, Stat, invalid};
+use crate::disk::{Entry, Open, Space, Stat, invalid};
 use crate::lock::{DirLock, LockError};
-use crate::media::{Content, Media, Onto, Open};
+use crate::media::{Content, Media, Onto};
 use crate::real::Mapped;
+use crate::sim::SimDisk;
+use crate::sim::content::PAGE_BYTES;
+use crate::sim::fault::{Call, Verdict};
+use crate::sim::names::FileId;
+use crate::sim::state::{State, Sync};
 use crate::watch::Events;
 
 /// The system calls use signed offsets.

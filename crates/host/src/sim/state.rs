@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use super::content::{Change, Content, PAGE_BYTES, pieces};
-use super::fault::{Faults, Trace};
-use super::names::{DirId, FileId, NameChange, Names, Node};
-use super::random::Random;
-use crate::disk::{Entry, Kind, Space, Stat, invalid};
-use crate::media::{Onto, Open};
+use crate::disk::{Entry, Kind, Open, Space, Stat, invalid};
+use crate::media::Onto;
+use crate::sim::content::{Change, Content, PAGE_BYTES, pieces};
+use crate::sim::fault::{Faults, Trace};
+use crate::sim::names::{DirId, FileId, NameChange, Names, Node};
+use crate::sim::random::Random;
 
 /// The size of a disk whose capacity was not set.
 const CAPACITY_BYTES: u64 = 1 << 40;

@@ -6,14 +6,14 @@ use std::io;
 
 use host::if_there;
 
-use super::files::{Dirs, Files, list_files};
-use super::geometry::{
+use crate::bytes::{crc32, u64_at};
+use crate::codec::{Codec, inflate};
+use crate::error::{Corruption, Error};
+use crate::format1::files::{Dirs, Files, list_files};
+use crate::format1::geometry::{
     DATA_HEAD_BYTES, DataHead, ENTRY_BYTES, Entry, FileKind, Geometry, Key, Layout, Slot, is_blank,
 };
-use crate::bytes::{crc32, u64_at};
-use crate::codec::inflate;
-use crate::error::{Corruption, Error};
-use crate::parameters::{Codec, Parameters, RUBY_ENTRY_BYTES, SIZE_PER_INDEX_MAX};
+use crate::parameters::{Parameters, RUBY_ENTRY_BYTES, SIZE_PER_INDEX_MAX};
 
 /// The largest size of a record, both as it is stored and as it was appended. A larger length is damage, and
 /// so are bytes that would decompress to more.

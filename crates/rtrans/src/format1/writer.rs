@@ -8,16 +8,17 @@ use std::sync::Arc;
 
 use host::{Disk, File, Kind, if_there};
 
-use super::files::{Files, TRIMMED_PREFIX, list_dirs, list_files, remove_trimmed};
-use super::geometry::{BlockAddress, DATA_HEAD_BYTES, DataHead, Entry, FileKind, Key, Slot, dir_path};
-use super::handles::{Handles, WriteBuffer};
-use super::segments::SegmentSet;
-use super::stored::{Form, Packing, beyond_numbers};
 use crate::bytes::crc32;
-use crate::codec::compress;
+use crate::codec::{Codec, compress};
 use crate::error::Error;
+use crate::format1::files::{Files, TRIMMED_PREFIX, list_dirs, list_files, remove_trimmed};
+use crate::format1::geometry::{
+    BlockAddress, DATA_HEAD_BYTES, DataHead, Entry, FileKind, Key, Slot, dir_path,
+};
+use crate::format1::handles::{Handles, WriteBuffer};
+use crate::format1::segments::SegmentSet;
+use crate::format1::stored::{Form, Packing, beyond_numbers};
 use crate::frame::{Frame, Outgoing};
-use crate::parameters::Codec;
 use crate::recovery::Torn;
 use crate::tail_page::{self, Tail, TailPage};
 

@@ -7,10 +7,9 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use crate::bytes::{crc32_of, on_disk, put, u32_at};
-use crate::codec::{compress, decompress, decompress_leniently};
+use crate::codec::{Codec, compress, decompress, decompress_leniently};
 use crate::control::{self, Control};
 use crate::frame::{BATCH_HEAD_BYTES, FRAME_HEAD_BYTES, FrameHead, Outgoing, digest, read_frame};
-use crate::parameters::Codec;
 
 /// The offset that stands for lost records.
 pub(crate) const HOLE: u32 = u32::MAX;
@@ -227,12 +226,6 @@ fn verify(head: &BatchHead, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
         rest = after;
     }
     (sum == head.digest && rest.is_empty()).then_some((offsets, types))
-}
-
-/// Converts a count or an offset within a file. These are below 2^32, because the sizes of files and records
-/// are limited. A larger number from an invalid file is reduced, and never becomes the mark of a lost record.
-pub(super) fn narrow(number: u64) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX).min(HOLE - 1)
 }
 
 /// How many bytes are searched for frames after a damaged length. The search needs four bytes of memory for

@@ -25,10 +25,11 @@ mod tests {
     use super::batch::{Stamp, encode};
     use super::segment_head::SegmentHead;
 
+    use crate::codec::Codec;
     use crate::control::Control;
     use crate::frame::Outgoing;
     use crate::frame::Unframed;
-    use crate::parameters::{Codec, Parameters};
+    use crate::parameters::Parameters;
 
     const DOCUMENT: &str = include_str!("../../../../docs/formats/log-2.md");
 

@@ -8,13 +8,13 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use host::{Disk, File, Kind, Scheduling, if_there};
 
-use super::index_file::{self, IndexFile, index_path};
-use super::segment::{Segment, data_path};
-use super::segment_head::SegmentHead;
 use crate::error::Error;
+use crate::format2::index_file::{self, IndexFile, index_path};
+use crate::format2::segment::{Segment, data_path};
+use crate::format2::segment_head::SegmentHead;
 use crate::names::numbered;
 use crate::parameters::Parameters;
-use crate::rewrite::{WRITE_BYTES, in_pieces};
+use crate::store::{WRITE_BYTES, in_pieces};
 
 /// The length of a file that the writer waits for, because none was prepared. It is short, because it is filled
 /// with zeros at once.

@@ -11,13 +11,14 @@ use std::sync::Arc;
 
 use host::{Disk, Kind};
 
-use super::batch::{Cursor, narrow};
-use super::segment::{Head, Segment, data_path, probe_head};
-use super::segment_head::SegmentHead;
-use super::segments::{Slot, in_line};
-use super::walk::{Beyond, FoundBatch, Walk, cores, parts_of, walk_in_parts, written_upto};
 use crate::control::LogState;
 use crate::error::{Corruption, Error};
+use crate::format2::batch::Cursor;
+use crate::format2::segment::{Head, Segment, data_path, probe_head};
+use crate::format2::segment_head::SegmentHead;
+use crate::format2::segments::{Slot, in_line};
+use crate::format2::table::narrow;
+use crate::format2::walk::{Beyond, FoundBatch, Walk, cores, parts_of, walk_in_parts, written_upto};
 use crate::names::numbered;
 use crate::options::Threads;
 use crate::parameters::{METADATA, Parameters};

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use host::{Disk, Map};
 
-use super::batch::{self, BatchHead, Body, HOLE, narrow, salvage};
-use super::index_file::{BatchEntry, IndexFile, index_path};
-use super::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
-use super::table::{Growing, Piece, Table};
-use super::walk::{FoundBatch, Lost};
 use crate::bytes::time_of;
 use crate::error::{Corruption, Error};
+use crate::format2::batch::{self, BatchHead, Body, HOLE, salvage};
+use crate::format2::index_file::{BatchEntry, IndexFile, index_path};
+use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
+use crate::format2::table::{Growing, Piece, Table, narrow};
+use crate::format2::walk::{FoundBatch, Lost};
 use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;

@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::batch::{BatchHead, HOLE, narrow, runs};
-use super::index_file::{BatchEntry, IndexFile};
-use super::segment_head::SegmentHead;
-use super::walk::first_batch_at;
 use crate::error::Error;
+use crate::format2::batch::{BatchHead, HOLE, runs};
+use crate::format2::index_file::{BatchEntry, IndexFile};
+use crate::format2::segment_head::SegmentHead;
+use crate::format2::walk::first_batch_at;
 use crate::frame::BATCH_HEAD_BYTES;
 
 /// Where records begin.
@@ -275,4 +275,10 @@ impl Growing {
     pub(crate) fn batch_of(&self, ordinal: u32) -> Option<usize> {
         self.batches.partition_point(|batch| batch.ordinal <= ordinal).checked_sub(1)
     }
+}
+
+/// Converts a count or an offset within a file. These are below 2^32, because the sizes of files and records
+/// are limited. A larger number from an invalid file is reduced, and never becomes the mark of a lost record.
+pub(super) fn narrow(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX).min(HOLE - 1)
 }

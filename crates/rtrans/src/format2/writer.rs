@@ -5,24 +5,25 @@ use std::sync::{Arc, Weak};
 
 use host::{Clock, Disk, File, spare_handles};
 
-use super::batch::{self, Cursor, Stamp};
-use super::index_file::index_path;
-use super::pool::{BackgroundJob, SegmentPool};
-use super::recover::{self, Found};
-use super::segment::{Segment, data_path};
-use super::segment_head::SegmentHead;
-use super::segments::{SegmentSet, Slot, next_time};
-use super::walk::first_batch_at;
 use crate::bytes::micros_of;
+use crate::codec::Codec;
 use crate::control::{self, Control, LogState};
 use crate::error::Error;
+use crate::format2::batch::{self, Cursor, Stamp};
+use crate::format2::index_file::index_path;
+use crate::format2::pool::{BackgroundJob, SegmentPool};
+use crate::format2::recover::{self, Found};
+use crate::format2::segment::{Segment, data_path};
+use crate::format2::segment_head::SegmentHead;
+use crate::format2::segments::{SegmentSet, Slot, next_time};
+use crate::format2::walk::first_batch_at;
 use crate::frame::{BATCH_HEAD_BYTES, Outgoing};
 use crate::ids::unique_number;
 use crate::options::Threads;
 use crate::ownership::Ownership;
-use crate::parameters::{Codec, Parameters};
-use crate::rewrite::{self, in_pieces};
-use crate::store::{OpenedStore, Segments, Store};
+use crate::parameters::Parameters;
+use crate::rewrite;
+use crate::store::{OpenedStore, Segments, Store, in_pieces};
 use crate::tail_page::Tail;
 use crate::timelines::Fork;
 

@@ -156,7 +156,7 @@ fn the_end_of_an_enormous_index_of_zeros_is_found_soon() {
 #[test]
 fn a_bomb_of_zlib_is_refused_at_the_size_of_the_largest_record() {
     use super::super::stored::Packing;
-    let bomb = crate::codec::compress(crate::parameters::Codec::Zlib, &vec![0; 1 << 20]).unwrap();
+    let bomb = crate::codec::compress(crate::codec::Codec::Zlib, &vec![0; 1 << 20]).unwrap();
     assert_eq!(Packing::Zlib.unpack(&bomb).map(|bytes| bytes.len()), Some(1 << 20));
     assert_eq!(crate::codec::inflate(&bomb, (1 << 20) - 1), None);
     assert_eq!(Packing::Zlib.unpack(&bomb[..bomb.len() - 1]), None);

@@ -5,10 +5,8 @@
 use std::collections::HashSet;
 
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::snapshot::{
-    Fields, NameSet, TEXT_BYTES_MAX, block_range, joined_text, narrow, read_text,
-};
-use crate::data_dir::record::{Hidden, Record};
+use crate::data_dir::index::snapshot::{Fields, NameSet, TEXT_BYTES_MAX, block_range, read_text};
+use crate::data_dir::index::{Hidden, Record, joined_text, narrow};
 
 const MAGIC: [u8; 8] = *b"LHJNL\0\0\x01";
 const HEADER_BYTES: usize = 24;

@@ -8,7 +8,7 @@ use std::{io, iter};
 use hashbrown::HashMap;
 
 use crate::data_chunk::{BlockRange, DatasetId};
-use crate::data_dir::record::Record;
+use crate::data_dir::index::{Record, joined_text, narrow};
 use crate::file_spec::check_file_names;
 
 const SNAPSHOT_MAGIC: [u8; 8] = *b"LHCAT\0\0\x01";
@@ -344,14 +344,6 @@ fn read_name_sets(table: &[u8]) -> Option<Vec<NameSet<'_>>> {
     Some(name_sets)
 }
 
-/// Returns the names. If the chunk is in another program's layout, a zero byte and its path follow.
-pub(crate) fn joined_text(record: &Record) -> String {
-    match &record.foreign_path {
-        None => record.names.to_string(),
-        Some(path) => format!("{}\0{path}", record.names),
-    }
-}
-
 /// Parses the result of [`joined_text`]. Names and path become parts of paths on disk, so the same rules
 /// apply as for a descriptor.
 ///
@@ -383,11 +375,6 @@ pub(crate) fn block_range(first: u64, blocks: u64) -> Option<BlockRange> {
 /// Converts a length. A length in memory always fits.
 fn wide(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
-}
-
-/// Converts a count or a length. If it does not fit, the result is a number that no reader accepts.
-pub(crate) fn narrow(len: usize) -> u32 {
-    u32::try_from(len).unwrap_or(u32::MAX)
 }
 
 /// A reader for fixed-width little-endian numbers.
