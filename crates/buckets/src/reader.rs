@@ -11,6 +11,8 @@ pub struct Reader {
     /// The tags of a condition that the caller checks itself. They name the wanted version, which is returned
     /// if it is still known.
     pub if_match: Option<String>,
+    /// Whether it passes the bytes to a socket without reading them. They may then be those of a mapped file.
+    pub sends_files: bool,
 }
 
 /// Marks an answer from memory, which was used because the store does not answer.

@@ -141,6 +141,12 @@ impl File {
         self.content.len().map_err(|cause| self.failed("measure", cause))
     }
 
+    /// Returns when the file or its attributes were last changed, in nanoseconds since 1970, if that is known.
+    pub fn changed_ns(&self) -> Option<i128> {
+        let stat = rustix::fs::fstat(self.content.real()?).ok()?;
+        Some(i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec))
+    }
+
     /// Cuts the file, or extends it with zeros that take no disk space.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.content.set_len(len).map_err(|cause| self.failed("set the length of", cause))

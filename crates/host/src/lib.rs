@@ -7,6 +7,7 @@
 //! | [`Blocks`] | bytes gathered for a file, as a device takes them without a copy |
 //! | [`DirLock`] | one owner of a directory at a time; a dead owner's lock needs no removal |
 //! | [`Map`], [`Watch`] | a file's bytes without a system call each; a wake-up when another process writes a file |
+//! | [`Sendable`], [`send_file`] | a file's bytes on their way to a socket, without a copy |
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
 //! | [`mount_point`] | where the file system of a path is mounted |
@@ -38,6 +39,7 @@ pub use limits::{
 };
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
 pub use scheduling::Scheduling;
+pub use sendfile::{Sendable, is_sendable, send_file};
 pub use watch::Watch;
 
 #[cfg(not(target_os = "linux"))]
@@ -52,6 +54,7 @@ mod lock;
 mod media;
 mod real;
 mod scheduling;
+mod sendfile;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod watch;

@@ -62,6 +62,10 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn evict(&self) -> io::Result<()>;
     /// Returns how many names the file has.
     fn names(&self) -> io::Result<u64>;
+    /// Returns the system's file, unless this one is simulated.
+    fn real(&self) -> Option<&std::fs::File> {
+        None
+    }
     /// Maps the first `len` bytes. Returns `None` if it is better to read them.
     fn map(&self, len: u64) -> io::Result<Option<Mapped>>;
 }

@@ -6,10 +6,12 @@
 
 mod host;
 mod server;
+mod socket;
 mod times;
 
-pub use host::{header, is_this_machine, without_port};
+pub use crate::host::{header, is_this_machine, without_port};
 /// The TLS library whose configuration [`Tls`] takes.
 pub use rustls;
 pub use server::{Listener, Server, Tls};
+pub use socket::Socket;
 pub use times::Times;

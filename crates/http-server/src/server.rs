@@ -15,12 +15,13 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use crate::socket::Socket;
 use crate::times::Times;
 
 /// The most connections at the same time. Others wait until one ends.
@@ -47,13 +48,13 @@ pub trait Listener: Send {
 }
 
 impl Listener for TcpListener {
-    type Socket = TcpStream;
+    type Socket = Socket;
 
-    async fn accept(&self) -> io::Result<TcpStream> {
+    async fn accept(&self) -> io::Result<Socket> {
         let (socket, _) = TcpListener::accept(self).await?;
         // Responses are small, and a client may wait for one before it sends its next request.
         let _slower = socket.set_nodelay(true);
-        Ok(socket)
+        Ok(Socket(socket))
     }
 }
 
@@ -99,6 +100,11 @@ impl Server {
     /// Uses TLS for all connections if there is a certificate.
     pub fn new(tls: Option<Tls>) -> Server {
         Server { tls, times: Times::default() }
+    }
+
+    /// Whether the process reads the bytes of responses, to encrypt them. A [`host::Sendable`] is not for that.
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
     }
 
     /// Returns the measured times until responses begin.

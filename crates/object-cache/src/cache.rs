@@ -101,7 +101,7 @@ struct Entries {
 impl Held {
     fn new(entry: &Entry) -> io::Result<Held> {
         let (object, bytes, usage) = (entry.identity.object(), entry.held_bytes()?, entry.last_use()?);
-        Ok(Held { object, bytes, usage, entry: Weak::new() })
+        Ok(Held { object, bytes, usage, entry: Weak::new(), verified: entry.verified.clone() })
     }
 }
 
@@ -193,7 +193,8 @@ impl Cache {
         if let Some(entry) = open.filter(|entry| !entry.is_gone()) {
             return Some(entry);
         }
-        let found = self.shared.find_or_make(identity, &name).ok()?;
+        let mut found = self.shared.find_or_make(identity, &name).ok()?;
+        found.verified = entries.by_name.get(&name).map(|held| held.verified.clone()).unwrap_or_default();
         let held = Held::new(&found).ok()?;
         let entry = Arc::new(found);
         entries.put(name, Held { entry: Arc::downgrade(&entry), ..held });

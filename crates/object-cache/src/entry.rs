@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use host::{Disk, File};
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::cache::Buffers;
+use crate::verified::Verified;
 
 /// The unit that is either present or missing, and that has one checksum.
 pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
@@ -95,12 +96,42 @@ pub(crate) struct Entry {
     noted_s: AtomicU64,
     /// Allows one write at a time. Otherwise the system lets the other writers spin until the file is free.
     turn: Mutex<()>,
+    pub(crate) verified: Verified,
+    map: Map,
+}
+
+/// A file as bytes for a socket. It is mapped when it is first needed.
+#[derive(Debug, Default)]
+pub(crate) struct Map(OnceLock<Option<Bytes>>);
+
+impl Map {
+    /// Returns a range of a file of this length, which is not empty. The error is `WouldBlock` if its ends are
+    /// not in memory, because the socket would then wait for the device.
+    pub(crate) fn part(&self, file: &File, len: u64, range: Range<u64>) -> io::Result<Option<Bytes>> {
+        let Some(map) = self.0.get_or_init(|| file.sendable(len).map(Bytes::from_owner)) else {
+            return Ok(None);
+        };
+        [range.start, range.end - 1].into_iter().try_for_each(|at| file.read_cached_at(&mut [0], at))?;
+        Ok(Some(map.slice(cast(range.start)..cast(range.end))))
+    }
 }
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_gone, held, fetches, moved, noted_s, turn) = Default::default();
-        Entry { name: identity.name(), identity, file, is_gone, held, fetches, moved, noted_s, turn }
+        let (is_gone, held, fetches, moved, noted_s, turn, verified, map) = Default::default();
+        Entry {
+            name: identity.name(),
+            identity,
+            file,
+            is_gone,
+            held,
+            fetches,
+            moved,
+            noted_s,
+            turn,
+            verified,
+            map,
+        }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -162,13 +193,29 @@ impl Entry {
         let mut sound = 0;
         for (index, (block, sum)) in bytes.chunks(cast(BLOCK_BYTES)).zip(&sums).enumerate() {
             if u64::from(crc32fast::hash(block)) | IS_HERE != *sum {
+                self.verified.clear();
                 self.write_sums(first + index as u64, &[0])?;
                 break;
             }
             sound += block.len();
         }
+        self.verified.add(cast(first)..cast(first) + sound.div_ceil(cast(BLOCK_BYTES)));
         let (begin, stop) = (cast(at - from), sound.min(cast(end - from)));
         Ok((begin < stop).then(|| bytes.slice(begin..stop)))
+    }
+
+    /// Returns the verified bytes with which a range begins, for a socket. `None` if they have to be read.
+    pub(crate) fn sendable(&self, range: Range<u64>) -> Option<Bytes> {
+        let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
+        let end = range.end.min(self.verified.end_in(&self.file, blocks) as u64 * BLOCK_BYTES);
+        let (data_at, range) = (self.data_at(), Some(range.start..end).filter(|range| !range.is_empty())?);
+        let part = self.map.part(
+            &self.file,
+            data_at + self.identity.size,
+            data_at + range.start..data_at + range.end,
+        );
+        // The device may return other bytes than memory had, also for the blocks that the system reads ahead.
+        part.inspect_err(|_| self.verified.clear()).ok()?
     }
 
     /// Returns the end of the gap that begins with the block at `at`: the next block that is present, or the
@@ -238,7 +285,8 @@ impl Entry {
     }
 
     pub(crate) fn note_use(&self, usage: Use) -> io::Result<()> {
-        self.file.write_all_at(&[usage.last_s.to_le_bytes(), usage.times.to_le_bytes()].concat(), USE_AT)
+        let bytes = [usage.last_s.to_le_bytes(), usage.times.to_le_bytes()].concat();
+        self.verified.write_beside(&self.file, &bytes, USE_AT)
     }
 
     pub(crate) fn is_gone(&self) -> bool {
@@ -327,6 +375,7 @@ pub(crate) struct Held {
     pub(crate) usage: Use,
     pub(crate) bytes: u64,
     pub(crate) entry: Weak<Entry>,
+    pub(crate) verified: Verified,
 }
 
 /// Returns the names to remove until `bytes` are free. A version goes first if a newer one was read after it.
@@ -450,7 +499,13 @@ mod budget_tests {
     use super::*;
 
     fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, Held) {
-        let held = Held { object, usage: Use { last_s, times }, bytes: 10, entry: Weak::new() };
+        let held = Held {
+            object,
+            usage: Use { last_s, times },
+            bytes: 10,
+            entry: Weak::new(),
+            verified: Verified::default(),
+        };
         (name.to_owned(), held)
     }
 

@@ -39,8 +39,9 @@
 //! and never bytes of another version. A program that writes through the same [`CachedStore`] reads what it
 //! wrote.
 //!
-//! **Bytes.** They are kept in blocks of 32 KiB, each with a checksum that is compared at every read. A
-//! damaged block is fetched again. Nothing is synced: after a power cut, a block that did not reach the disk
+//! **Bytes.** They are kept in blocks of 32 KiB, each with a checksum that is compared at every read, unless
+//! the reader passes them to a socket unread. A damaged block is fetched again.
+//! Nothing is synced: after a power cut, a block that did not reach the disk
 //! counts as missing.
 
 mod cache;
@@ -50,6 +51,7 @@ mod part_bounds;
 mod reading;
 mod store;
 mod upload;
+mod verified;
 mod versions;
 
 pub use cache::{Cache, CacheOptions, Counters};

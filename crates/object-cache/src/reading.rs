@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use buckets::Reader;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use host::File;
@@ -16,7 +17,7 @@ use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, ObjectSto
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::cache::{Buffers, Cache};
-use crate::entry::{BLOCK_BYTES, Entry, Fetch, PIECE_BYTES, ReadAt};
+use crate::entry::{BLOCK_BYTES, Entry, Fetch, Map, PIECE_BYTES, ReadAt};
 use crate::versions::{Version, is_same};
 
 /// How many requests in a row may bring no bytes. The store's own client has already repeated each of them.
@@ -28,6 +29,11 @@ pub(crate) const WHOLE_BYTES: u64 = 4 << 20;
 
 /// How long a reader waits for the next bytes that another one is fetching.
 const COMING_MAX: Duration = Duration::from_secs(1);
+
+/// Fewer bytes are copied faster than they are sent from their file.
+const SENT_BYTES_MIN: u64 = 64 << 10;
+/// How much is sent from a file at a time. The next part is examined anew.
+const SENT_BYTES_MAX: u64 = 2 << 20;
 
 /// Where the bytes of a version are kept.
 #[derive(Clone, Debug)]
@@ -84,6 +90,8 @@ struct Reading {
     fruitless: u32,
     /// Whether it no longer waits for bytes that another reader fetches.
     is_impatient: bool,
+    /// Whether its bytes go to a socket unread.
+    sends_files: bool,
 }
 
 /// Returns true if a version's bytes are lost, because the store has another version now, or none.
@@ -98,6 +106,7 @@ pub(crate) async fn read(
     (version, copy): (&Arc<Version>, VersionCopy),
     range: Range<u64>,
     answer: Option<GetResult>,
+    reader: &Reader,
 ) -> BoxStream<'static, Result<Bytes>> {
     let mut reading = Reading {
         cache: cache.clone(),
@@ -109,6 +118,7 @@ pub(crate) async fn read(
         incoming: None,
         fruitless: 0,
         is_impatient: false,
+        sends_files: reader.sends_files,
     };
     if let Some(entry) = reading.copy.entry() {
         cache.note_use(entry);
@@ -174,10 +184,24 @@ impl Reading {
         Ok(None)
     }
 
+    /// Returns the next bytes without reading them, if a socket can take them from their file.
+    fn sendable(&self) -> Option<Bytes> {
+        let range = self.at..self.end.min(self.at + SENT_BYTES_MAX);
+        match &self.copy {
+            _ if !self.sends_files || self.end - self.at < SENT_BYTES_MIN => None,
+            VersionCopy::Entry(entry) => entry.sendable(range),
+            VersionCopy::File(copy) => copy.map.part(&copy.file, self.version.meta.size, range).ok()?,
+            VersionCopy::Nowhere => None,
+        }
+    }
+
     /// Reads from this machine: directly what is in memory, and on another thread what is on the disk.
     async fn read_copy(&mut self) -> Option<Bytes> {
         let (buffers, at, end) = (&self.cache.shared.buffers, self.at, self.end);
-        let read = match self.copy.read(File::read_cached_at, buffers, at, end) {
+        let read = self
+            .sendable()
+            .map_or_else(|| self.copy.read(File::read_cached_at, buffers, at, end), |piece| Ok(Some(piece)));
+        let read = match read {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let (copy, buffers) = (self.copy.clone(), buffers.clone());
                 let reading = spawn_blocking(move || copy.read(File::read_exact_at, &buffers, at, end));
@@ -384,6 +408,7 @@ pub trait Copies: fmt::Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct LocalCopy {
     file: File,
+    map: Map,
     _pin: Box<dyn Any + Send + Sync>,
 }
 
@@ -391,6 +416,6 @@ impl LocalCopy {
     /// Creates a copy. The pin is dropped when nobody reads the file any more. An open file needs no pin
     /// against its removal.
     pub fn new(file: File, pin: impl Any + Send + Sync) -> LocalCopy {
-        LocalCopy { file, _pin: Box::new(pin) }
+        LocalCopy { file, map: Map::default(), _pin: Box::new(pin) }
     }
 }

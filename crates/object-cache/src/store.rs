@@ -352,7 +352,8 @@ impl CachedStore {
             if self.is_copies_only && !matches!(copy, VersionCopy::File(_)) {
                 return Err(not_here(location));
             }
-            let pieces = read(&self.cache, &self.store, (&version, copy), range.clone(), answer).await;
+            let pieces =
+                read(&self.cache, &self.store, (&version, copy), range.clone(), answer, reader).await;
             let store = self.clone();
             let forget_lost = move |piece: &Result<Bytes>| {
                 if piece.as_ref().is_err_and(is_lost) {

@@ -76,7 +76,7 @@ impl Bucket {
         Bucket { shared: Some(Arc::clone(&served.pages)), ..self }
     }
 
-    async fn answer(&self, name: &str, call: Call, headers: &HeaderMap) -> Answer {
+    async fn answer(&self, name: &str, call: Call, headers: &HeaderMap, server: &Server) -> Answer {
         match call {
             Call::Location => Ok(xml(listing::empty("LocationConstraint"))),
             Call::Versioning => Ok(xml(listing::empty("VersioningConfiguration"))),
@@ -99,7 +99,8 @@ impl Bucket {
                 if let Some((pages, name)) = self.shared.as_ref().zip(call.key.strip_prefix(LISTS)) {
                     return pages.shared(name).map(xml).ok_or(Refusal::NO_KEY);
                 }
-                objects::object(&*self.store, &call, headers, self.pages.version(&call.key)).await
+                let reader = objects::reader(headers, self.pages.version(&call.key), server);
+                objects::object(&*self.store, &call, headers, reader).await
             }
         }
     }
@@ -221,7 +222,7 @@ impl Endpoint {
             return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
         };
         let bucket = self.buckets.get(&name).ok_or(Refusal::NO_BUCKET)?;
-        let answer = bucket.answer(&name, call, request.headers()).await;
+        let answer = bucket.answer(&name, call, request.headers(), &self.server).await;
         let status = answer.as_ref().map_or_else(|refusal| refusal.status, |answer| answer.status().as_u16());
         self.answers.note(&name, status);
         answer
@@ -261,7 +262,7 @@ mod tests {
         let list = List { keys_max: 10, ..List::default() };
         let name = file_name(&list);
         assert!(bucket.pages.shared(&name).is_none());
-        bucket.answer("data", Call::List(list), &HeaderMap::new()).await.unwrap();
+        bucket.answer("data", Call::List(list), &HeaderMap::new(), &Server::default()).await.unwrap();
         for (key, wait, is_listed) in [
             ("first", READ_EVERY, true),
             ("second", READ_EVERY * READS_MAX, true),

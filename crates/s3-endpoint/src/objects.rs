@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use buckets::{FromMemory, Reader};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
-use http_server::header;
+use http_server::{Server, header};
 use hyper::body::Frame;
 use hyper::header::{
     ACCEPT_RANGES, AGE, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
@@ -19,13 +19,12 @@ use object_store::{Extensions, GetOptions, GetRange, GetResult, ObjectMeta, Obje
 use crate::answer::{Answer, Refusal, whole};
 use crate::request::{ObjectCall, range};
 
-/// Answers a HEAD or GET request for an object. `listed` is the version that the reader probably saw in a list,
-/// if that list came from memory.
+/// Answers a HEAD or GET request for an object.
 pub(crate) async fn object(
     store: &dyn ObjectStore,
     call: &ObjectCall,
     headers: &HeaderMap,
-    listed: Option<String>,
+    reader: Reader,
 ) -> Answer {
     // A key that is not a plain path, such as `folder/`, never names an object here.
     let key = call.key.as_str();
@@ -33,8 +32,7 @@ pub(crate) async fn object(
     let wanted = if call.is_first_part { Some(GetRange::Offset(0)) } else { range(header(headers, RANGE)) };
     let get = async |range: Option<GetRange>| {
         let mut extensions = Extensions::default();
-        let Reader { kind, if_match } = reader(headers);
-        extensions.insert(Reader { kind, if_match: if_match.or_else(|| listed.clone()) });
+        extensions.insert(reader.clone());
         let options = GetOptions { range, head: call.is_head, extensions, ..GetOptions::default() };
         store.get_opts(&location, options).await
     };
@@ -75,13 +73,14 @@ fn time(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(header(headers, name)?).ok()
 }
 
-/// Requests of the same program probably belong to the same query.
-fn reader(headers: &HeaderMap) -> Reader {
+/// Requests of the same program probably belong to the same query. `listed` is the version that the reader
+/// probably saw in a list, if that list came from memory.
+pub(crate) fn reader(headers: &HeaderMap, listed: Option<String>, server: &Server) -> Reader {
     let program = header(headers, USER_AGENT).unwrap_or_default();
     let kind = program.bytes().fold(0, |kind: u64, byte| kind.wrapping_mul(31).wrapping_add(byte.into()));
     let if_range = || header(headers, IF_RANGE).filter(|tag| tag.contains('"'));
-    let if_match = header(headers, IF_MATCH).or_else(if_range).map(str::to_owned);
-    Reader { kind, if_match }
+    let if_match = header(headers, IF_MATCH).or_else(if_range).map(str::to_owned).or(listed);
+    Reader { kind, if_match, sends_files: !server.has_tls() }
 }
 
 /// Whether the client wants a range of this version, and not all of it.

@@ -133,6 +133,16 @@ pub(super) const ALLOWED: &[Allowed] = &[
                  mapping of a file, which is unsafe in every crate: reads by system calls cost six times as much",
     },
     Allowed {
+        file: "crates/host/src/sendfile.rs",
+        kinds: &[Locks, Unsafe],
+        reason: "the mapped files, by their addresses: a socket gets nothing else from the HTTP library",
+    },
+    Allowed {
+        file: "crates/object-cache/src/verified.rs",
+        kinds: &[Locks],
+        reason: "which blocks were verified, for all readers of an entry",
+    },
+    Allowed {
         file: "crates/host/src/scheduling.rs",
         kinds: &[Unsafe],
         reason: "the one call by which a thread is given a short slice or a class; no crate has a safe one",

@@ -23,7 +23,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "fleet", uses: &["chunk-store", "host"], uses_in_tests: &[] },
     Crate { name: "quantity", uses: &[], uses_in_tests: &[] },
     Crate { name: "object-cache", uses: &["buckets", "host"], uses_in_tests: &[] },
-    Crate { name: "http-server", uses: &[], uses_in_tests: &[] },
+    Crate { name: "http-server", uses: &["host"], uses_in_tests: &[] },
     Crate { name: "s3-endpoint", uses: &["buckets", "host", "http-server"], uses_in_tests: &[] },
     Crate { name: "sealer", uses: &["chunk-store", "host", "quantity", "rtrans"], uses_in_tests: &[] },
     Crate {

@@ -146,6 +146,10 @@ impl Content for RealFile {
         self.ask(StatxFlags::NLINK, |stat| stat.stx_nlink.into(), |stat| stat.st_nlink)
     }
 
+    fn real(&self) -> Option<&fs::File> {
+        Some(&self.file)
+    }
+
     fn map(&self, len: u64) -> io::Result<Option<Mapped>> {
         // The system gives out the lowest free number, so a high one means that many files are open.
         let is_spare = || usize::try_from(self.file.as_raw_fd()).is_ok_and(|number| number < spare_handles());

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use buckets::Reader;
 use futures_util::stream::StreamExt;
 use object_store::{ObjectMeta, ObjectStoreExt, Result};
 
@@ -65,7 +66,8 @@ impl CachedStore {
         if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
             return Ok(());
         }
-        let mut bytes = read(&self.cache, &self.store, (&version, copy), 0..size, None).await;
+        let mut bytes =
+            read(&self.cache, &self.store, (&version, copy), 0..size, None, &Reader::default()).await;
         while let Some(piece) = bytes.next().await {
             drop(piece?);
         }

@@ -183,3 +183,36 @@ async fn a_writer_reads_what_it_wrote_in_parts() {
     upload.finish().await.unwrap();
     assert_eq!(served.read(5..1_000).await.unwrap(), 2);
 }
+
+#[tokio::test]
+async fn a_socket_gets_only_blocks_that_were_verified_since_their_file_was_changed() {
+    let home = tempfile::tempdir().unwrap();
+    let cache = Cache::open(home.path(), CacheOptions::default()).unwrap();
+    let (bucket, bytes, location) = (Arc::new(InMemory::new()), content(SIZE), Path::from("a"));
+    bucket.put(&location, bytes.clone().into()).await.unwrap();
+    let store = CachedStore::new(&cache, "memory", bucket);
+    // Returns how many bytes were parts of the file.
+    let mapped = async |sends_files| {
+        let mut options = GetOptions::default();
+        options.extensions.insert(Reader { sends_files, ..Reader::default() });
+        let found = store.get_opts(&location, options).await.unwrap();
+        let pieces: Vec<Bytes> = found.into_stream().try_collect().await.unwrap();
+        assert!(pieces.concat() == bytes);
+        pieces.iter().filter(|piece| host::is_sendable(piece)).map(Bytes::len).sum::<usize>()
+    };
+    assert_eq!([mapped(true).await, mapped(true).await], [0, 0], "fetched, and then verified");
+    assert_eq!(mapped(false).await, 0);
+    let disk = host::Disk::open(home.path()).unwrap();
+    let name = disk.list("".as_ref()).unwrap().into_iter().find(|found| found.name.len() == 32).unwrap().name;
+    let file = disk.edit_file(name.as_ref()).unwrap();
+    // Some file systems cannot say what is in memory. Their files are always read.
+    let all = if file.read_cached_at(&mut [0], 0).is_ok() { SIZE } else { 0 };
+    assert_eq!(mapped(true).await, all);
+
+    let before = file.changed_ns();
+    while file.changed_ns() == before {
+        file.write_all_at(b"damage", 1 << 20).unwrap();
+    }
+    assert_eq!(mapped(true).await, 0);
+    assert!(cache.counters().source_bytes > SIZE as u64, "the damaged block is fetched again");
+}
