@@ -1,6 +1,8 @@
 //! A frame: a record with its header, as it lies in memory before it is written, and in the data files of
 //! format 2. [`Outgoing`]: frames and controls on their way to disk.
 
+use std::ops::Range;
+
 use crate::bytes::{crc32, crc32_of, u32_at};
 use crate::control::Control;
 
@@ -87,6 +89,55 @@ pub(crate) fn read_frame(bytes: &[u8], id: u64) -> Option<(Frame<'_>, &[u8])> {
     let is_whole = crc32(frame.get(CHECKED_FROM..)?) ^ mark_of(id) == head.check;
     let payload = frame.get(FRAME_HEAD_BYTES..)?;
     is_whole.then_some((Frame { id, type_no: head.type_no, check: head.check, payload }, rest))
+}
+
+/// Verifies the frames at the beginning of a buffer, up to the first that is incomplete or is not its record.
+/// Returns how many bytes they take, and the id after the last of them. `joined` is room for the work.
+#[inline]
+pub(crate) fn verify_frames(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> (usize, u64) {
+    let (mut rest, mut id, mut may_join) = (bytes, ids.start, true);
+    while id < ids.end {
+        let is_short = FrameHead::read(rest).is_some_and(|head| head.len < JOINED_PAYLOAD_MAX);
+        if may_join && is_short && ids.end - id >= JOINED_FRAMES_MIN {
+            if let Some((len, next)) = verify_joined(rest, id..ids.end, joined) {
+                (rest, id) = (rest.split_at(len).1, next);
+                continue;
+            }
+            may_join = false;
+        }
+        let Some((_, after)) = read_frame(rest, id) else { break };
+        (rest, id) = (after, id + 1);
+    }
+    (bytes.len() - rest.len(), id)
+}
+
+/// How many bytes get one checksum. They and their copy fit into the cache that is next to a core.
+const JOINED_BYTES: usize = 8 << 10;
+/// Longer payloads, and fewer frames, are verified as quickly one by one.
+const JOINED_PAYLOAD_MAX: u32 = 512;
+const JOINED_FRAMES_MIN: u64 = 4;
+/// Any bytes, followed by their CRC-32 XOR this, have the CRC-32 of no bytes.
+const RESTART: u32 = 0x6DD9_0A9D;
+
+/// Verifies the complete frames in the first [`JOINED_BYTES`] by one CRC-32, which is three times as fast as
+/// one for each. Returns their length and the next id, or `None` if one is damaged or none is complete.
+///
+/// In a copy, the check of each frame is replaced by the word that restarts the CRC after the previous frame.
+/// The CRC of it all is then that of the last frame. A frame that fails its own check leaves a difference that
+/// the later bytes never cancel, unless they are damaged too: then once in 2^32 times.
+fn verify_joined(bytes: &[u8], ids: Range<u64>, joined: &mut Vec<u8>) -> Option<(usize, u64)> {
+    let bytes = bytes.get(..JOINED_BYTES).unwrap_or(bytes);
+    joined.clear();
+    joined.extend_from_slice(bytes);
+    let (mut at, mut id, mut sum) = (0, ids.start, 0);
+    while id < ids.end
+        && let Some(head) = FrameHead::read(bytes.get(at..)?)
+        && head.len as usize <= bytes.len() - at - FRAME_HEAD_BYTES
+    {
+        *joined.get_mut(at..)?.first_chunk_mut()? = (sum ^ RESTART).to_le_bytes();
+        (at, id, sum) = (at + FRAME_HEAD_BYTES + head.len as usize, id + 1, head.check ^ mark_of(id));
+    }
+    (at > 0 && crc32(joined.get(..at)?) == sum).then_some((at, id))
 }
 
 /// Adds the check of one record to the sum of its batch. A batch that mixes old and new frames has another
@@ -206,6 +257,31 @@ mod tests {
             buffer[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(read_frame(&buffer, 1), None, "bit {bit}");
             buffer[bit / 8] ^= 1 << (bit % 8);
+        }
+    }
+
+    #[test]
+    fn frames_that_are_verified_together_end_at_the_first_flipped_bit() {
+        let (mut buffer, mut starts) = (Vec::new(), Vec::new());
+        for (id, len) in (5..).zip([0, 1, 40, 600, 3, 17, 0, 128, 9].repeat(12)) {
+            starts.push(buffer.len());
+            Unframed::new(3, &vec![0xa5; len]).push_to(&mut buffer, id);
+        }
+        let (ids, joined) = (5..5 + starts.len() as u64, &mut Vec::new());
+        assert!(
+            verify_joined(&buffer, ids.clone(), joined)
+                .is_some_and(|(len, _)| len > 7000 && len < buffer.len())
+        );
+        assert_eq!(verify_frames(&buffer, ids.clone(), joined), (buffer.len(), ids.end));
+        assert_eq!(verify_frames(&buffer, 5..15, joined), (starts[10], 15));
+        assert_eq!(verify_frames(&buffer, 6..ids.end, joined), (0, 6));
+        for at in 0..buffer.len() {
+            let frame = starts.partition_point(|start| *start <= at) - 1;
+            let before = (starts[frame], 5 + frame as u64);
+            assert_eq!(verify_frames(&buffer[..at], ids.clone(), joined), before, "cut at {at}");
+            buffer[at] ^= 1 << (at % 8);
+            assert_eq!(verify_frames(&buffer, ids.clone(), joined), before, "byte {at}");
+            buffer[at] ^= 1 << (at % 8);
         }
     }
 

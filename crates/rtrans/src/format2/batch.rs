@@ -9,7 +9,9 @@ use std::ops::RangeInclusive;
 use crate::bytes::{crc32_of, on_disk, put, u32_at};
 use crate::codec::{Codec, compress, decompress, decompress_leniently};
 use crate::control::{self, Control};
-use crate::frame::{BATCH_HEAD_BYTES, FRAME_HEAD_BYTES, FrameHead, Outgoing, digest, read_frame};
+use crate::frame::{
+    BATCH_HEAD_BYTES, FRAME_HEAD_BYTES, FrameHead, Outgoing, digest, read_frame, verify_frames,
+};
 
 /// The offset that stands for lost records.
 pub(crate) const HOLE: u32 = u32::MAX;
@@ -213,19 +215,19 @@ pub(crate) fn open<'a>(
 
 /// Verifies every record. Returns the offset of each record, counted from the first one, and its type.
 fn verify(head: &BatchHead, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
-    // The count in a head may be wrong, and must not cause a large allocation.
-    let capacity = (head.count as usize).min(frames.len() / FRAME_HEAD_BYTES);
-    let (mut offsets, mut types) = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
-    let (mut rest, mut sum) = (frames, 0);
-    for id in head.first..head.next() {
-        let offset = frames.len().checked_sub(rest.len())?;
-        let (frame, after) = read_frame(rest, id)?;
-        offsets.push(u32::try_from(offset).ok()?);
+    if verify_frames(frames, head.first..head.next(), &mut Vec::new()) != (frames.len(), head.next()) {
+        return None;
+    }
+    let count = usize::try_from(head.next() - head.first).ok()?;
+    let (mut offsets, mut types) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let (mut at, mut sum) = (0, 0);
+    while let Some(frame) = FrameHead::read(frames.get(at..)?) {
+        offsets.push(u32::try_from(at).ok()?);
         types.push(frame.type_no);
         sum = digest(sum, frame.check);
-        rest = after;
+        at += FRAME_HEAD_BYTES + frame.len as usize;
     }
-    (sum == head.digest && rest.is_empty()).then_some((offsets, types))
+    (sum == head.digest).then_some((offsets, types))
 }
 
 /// How many bytes are searched for frames after a damaged length. The search needs four bytes of memory for

@@ -14,7 +14,7 @@ use crate::format2::index_file::{BatchEntry, IndexFile, index_path};
 use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
 use crate::format2::table::{Growing, Piece, Table, narrow};
 use crate::format2::walk::{FoundBatch, Lost};
-use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame};
+use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame, verify_frames};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
 use crate::read::record::{Record, RecordBatch, Times};
@@ -22,9 +22,8 @@ use crate::read::record::{Record, RecordBatch, Times};
 /// How many bytes are read together with a record's header, before the record's length is known.
 const NEAR_BYTES: usize = 256;
 
-/// How many bytes are copied before their checksums are verified. This is small, so that the processor can
-/// fetch the next bytes meanwhile.
-const STEP_BYTES: usize = 512;
+/// How many bytes are copied before their checksums are verified, so that they are still next to the core.
+const STEP_BYTES: usize = 8 << 10;
 
 /// A data file that is open for reading.
 #[derive(Debug)]
@@ -319,7 +318,7 @@ impl Segment {
     /// they take, and the id after the last of them.
     fn copy_frames(&self, into: &mut [u8], at: u64, first: u64, count: u32) -> Result<(usize, u64), Error> {
         let end = first.saturating_add(u64::from(count));
-        let (mut copied, mut verified, mut id) = (0usize, 0usize, first);
+        let (mut copied, mut verified, mut id, mut joined) = (0usize, 0usize, first, Vec::new());
         while id < end && copied < into.len() {
             let upto = copied.saturating_add(STEP_BYTES).min(into.len());
             let piece = into.get_mut(copied..upto).unwrap_or_default();
@@ -327,14 +326,11 @@ impl Segment {
                 break;
             }
             copied = upto;
-            while id < end {
-                let rest = into.get(verified..copied).unwrap_or_default();
-                match read_frame(rest, id) {
-                    Some((_, after)) => verified = copied.saturating_sub(after.len()),
-                    None if is_cut(rest) => break,
-                    None => return Ok((verified, id)),
-                }
-                id = id.saturating_add(1);
+            let rest = into.get(verified..copied).unwrap_or_default();
+            let (len, next) = verify_frames(rest, id..end, &mut joined);
+            (verified, id) = (verified + len, next);
+            if !is_cut(rest.split_at(len).1) {
+                break;
             }
         }
         Ok((verified, id))
