@@ -143,7 +143,7 @@ impl File {
 
     /// Returns when the file or its attributes were last changed, in nanoseconds since 1970, if that is known.
     pub fn changed_ns(&self) -> Option<i128> {
-        let stat = rustix::fs::fstat(self.content.real()?).ok()?;
+        let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
         Some(i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec))
     }
 

@@ -2,6 +2,7 @@
 //! has no compound operations: these are written once for both, in `disk`.
 
 use std::ffi::OsString;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -62,8 +63,8 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn evict(&self) -> io::Result<()>;
     /// Returns how many names the file has.
     fn names(&self) -> io::Result<u64>;
-    /// Returns the system's file, unless this one is simulated.
-    fn real(&self) -> Option<&std::fs::File> {
+    /// Returns the descriptor, unless the file is simulated.
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
     /// Maps the first `len` bytes. Returns `None` if it is better to read them.

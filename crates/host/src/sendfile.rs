@@ -31,10 +31,10 @@ impl File {
     /// Maps the first `len` bytes, which must not change. Returns `None` if the disk is simulated, or if no
     /// more files can be mapped.
     pub fn sendable(&self, len: u64) -> Option<Sendable> {
-        let (file, len) = (self.content.real()?, usize::try_from(len).ok()?);
+        let (file, len) = (self.content.fd()?, usize::try_from(len).ok()?);
         // SAFETY: the caller does not change the bytes. Another program may, but only the system reads them.
         #[expect(unsafe_code, reason = "mapping a file is unsafe in every crate")]
-        let map = unsafe { MmapOptions::new().len(len).map(file) }.ok()?;
+        let map = unsafe { MmapOptions::new().len(len).map(&file) }.ok()?;
         let mut maps = MAPS.write().unwrap_or_else(PoisonError::into_inner);
         if maps.len() >= MAPS_MAX {
             return None;
@@ -66,7 +66,7 @@ pub fn is_sendable(bytes: &[u8]) -> bool {
 /// Sends the first of these bytes, which are a part of a [`Sendable`]. Returns how many were sent.
 pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     let (content, mut offset) = place_of(bytes).ok_or(io::ErrorKind::InvalidInput)?;
-    let file = content.real().ok_or(io::ErrorKind::InvalidInput)?;
+    let file = content.fd().ok_or(io::ErrorKind::InvalidInput)?;
     match rustix::fs::sendfile(&socket, file, Some(&mut offset), bytes.len()) {
         // The file system cannot do it.
         Err(Errno::INVAL | Errno::NOSYS) => Ok(rustix::io::write(socket, bytes)?),

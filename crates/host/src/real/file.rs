@@ -1,11 +1,12 @@
 //! One open file of the machine, and its bytes if they are mapped into memory. Only regular files are accepted, because a
 //! pipe or a device could block or do harm.
 
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::OnceLock;
-use std::{fs, io};
 
 use memmap2::{Mmap, MmapOptions};
 use rustix::fs::{
@@ -146,8 +147,8 @@ impl Content for RealFile {
         self.ask(StatxFlags::NLINK, |stat| stat.stx_nlink.into(), |stat| stat.st_nlink)
     }
 
-    fn real(&self) -> Option<&fs::File> {
-        Some(&self.file)
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.file.as_fd())
     }
 
     fn map(&self, len: u64) -> io::Result<Option<Mapped>> {
