@@ -29,12 +29,14 @@ def until(condition, what, seconds=WAIT_SECONDS_MAX):
     pause = threading.Event()
     end = time.monotonic() + seconds
     while True:
+        began = time.monotonic()
         found = condition()
         if found:
             return found
         if time.monotonic() > end:
             raise AssertionError(f"waited {seconds} s in vain: {what}")
-        pause.wait(0.005)
+        # A condition that starts a program would otherwise take a whole core from the other tests.
+        pause.wait(min(max(0.005, 2 * (time.monotonic() - began)), 0.2))
 
 
 def environment(**more):

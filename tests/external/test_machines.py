@@ -4,19 +4,24 @@ reach."""
 
 import contextlib
 import itertools
+import pathlib
+import re
 import signal
 import subprocess
 import sys
 import threading
 import time
+import urllib.request
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 import servers
 from engines import client, of_duckdb
 from hold import Hold, environment, number_of, until
 from machines import some_machines
 from test_fleet import PLAN
+from test_packaging import alerts
 from test_serve import Serving
 
 WORKERS = number_of("LOGHOLD_MACHINES", 5)
@@ -27,7 +32,17 @@ AWAY_SECONDS = number_of("LOGHOLD_STORE_AWAY_SECONDS", 5)
 QUERY_SECONDS = 25
 BLOCKS, PER_CHUNK, COPIES = 300, 10, 3
 KEYS = ("reader", "its-secret")
-PORT = 9000
+PORT, OPERATORS_PORT, TOKEN = 9000, 9700, "0123456789abcdef" * 4
+# The clock of one worker is this much ahead, and that of another one behind. Together they stay within the 15
+# minutes for which a signature is valid.
+CLOCKS_OFF_SECONDS = number_of("LOGHOLD_CLOCKS_OFF_SECONDS", 0)
+PROBLEMS = {"planner_stopped", "planner_frozen", "workers_lost", "copies_missing"}
+
+
+def is_true(rule, metrics):
+    """Evaluates the expression of an alert about the fleet."""
+    name, label = re.fullmatch(r'max\((\w+)\{code="(\w+)"\}\) > 0', rule["expr"]).groups()
+    return metrics.get((name, label), 0) > 0
 
 
 class Elsewhere(Hold):
@@ -59,6 +74,7 @@ class Fleet:
         self.url = "s3://fleet/trial"
         (place / "plan.toml").write_text(PLAN.format(store=self.url))
         (place / "keys").write_text(":".join(KEYS) + "\n")
+        (place / "token").write_text(TOKEN)
         self.plain = Hold(binary, place / "none", self.moto.variables())
         records = "".join(f"{number}\n" for number in range(BLOCKS))
         self.plain.run("log", "append", "--log", str(place / "log"), "--create", stdin=records)
@@ -83,9 +99,13 @@ class Fleet:
             "LOGHOLD_SIGN_EVERY": "1s",
             "LOGHOLD_DRAIN": "1s",
         }
+        if off := {"w0": CLOCKS_OFF_SECONDS, "w1": -CLOCKS_OFF_SECONDS}.get(name):
+            [library] = pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+            variables |= {"LD_PRELOAD": str(library), "FAKETIME": f"{off:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         hold = Elsewhere(self.binary, self.place / name, variables, self.machines.before(name))
         words = ("--s3", f"0.0.0.0:{PORT}", "--keys", str(self.place / "keys"), "--fleet", self.url, "--bucket", "fleet")
-        self.workers[name] = Serving(hold, None, *words).running
+        operators = ("--http", f"0.0.0.0:{OPERATORS_PORT}", "--http-token", str(self.place / "token"))
+        self.workers[name] = Serving(hold, None, *words, *operators).running
 
     def plan(self):
         name = f"planner{next(self._numbers)}"
@@ -110,15 +130,30 @@ class Fleet:
         rows = {row["name"]: row["state"] for row in run.json()}
         return run.code, run.stderr, [rows[name] for name in names]
 
-    def expect(self, at, *codes):
-        """Waits until a worker reports exactly these problems of its fleet. The alerts use the same data."""
-        own = {"planner_stopped", "planner_frozen", "workers_lost", "copies_missing"}
+    def metrics(self, at):
+        url = f"http://{self.addresses[at].split(':')[0]}:{OPERATORS_PORT}/metrics"
+        request = urllib.request.Request(url, headers={"Authorization": f"Bearer {TOKEN}"})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=20) as answer:
+            families = text_string_to_metric_families(answer.read().decode())
+        return {(sample.name, *sample.labels.values()): sample.value for family in families for sample in family.samples}
 
-        def told():
+    def expect(self, at, *codes, away=0):
+        """Waits until the status, the metrics and the alerts of a worker report exactly these problems of its
+        fleet, and this many workers that are silent or lost."""
+
+        def is_reported():
             status = Hold(self.binary, self.place / at).run("status", "-o", "json").json()
-            return {one["code"] for one in status["troubles"]} & own
+            metrics = self.metrics(at)
+            said = (
+                {one["code"] for one in status["troubles"]} & PROBLEMS,
+                {rule["annotations"]["code"] for rule in alerts() if rule["annotations"]["code"] in PROBLEMS and is_true(rule, metrics)},
+                sum(metrics.get(("loghold_fleet_workers", state), 0) for state in ("silent", "lost")),
+                metrics.get(("loghold_fleet_copies_missing",), 0) > 0,
+            )
+            print(at, said)
+            return said == (set(codes), set(codes), away, "copies_missing" in codes)
 
-        until(lambda: told() == set(codes), f"{at} says {codes}", 60)
+        until(is_reported, f"{at} says {codes}", 60)
 
     def copies(self, without=()):
         """Returns how many workers have each chunk on their disks."""
@@ -217,6 +252,7 @@ def test_engines_find_all_rows_whatever_happens_to_machines(fleet, dice):
     fleet.plan()
     fleet.plan()
     until(fleet.is_settled, "all is in place", 90)
+    fleet.expect("w0")
     queries = Queries(fleet)
     try:
         queries.wait()
@@ -229,6 +265,7 @@ def test_engines_find_all_rows_whatever_happens_to_machines(fleet, dice):
         queries.wait()
         fleet.machines.connect("bucket")
         until(fleet.is_settled, "all is in place again", 90)
+        fleet.expect("w1")
         queries.wait()
     finally:
         queries.end()
@@ -255,12 +292,12 @@ def happen(fleet, queries, names):
         assert code == (4 if "copies are missing" in notes else 0)
         if is_much:
             assert code == 4
-            fleet.expect(cut, "planner_frozen", "copies_missing")
+            fleet.expect(cut, "planner_frozen", "copies_missing", away=2)
         fleet.workers[frozen].process.send_signal(signal.SIGCONT)
         # If two of five workers were away at once, the planner would blame the network and decide nothing.
         until(lambda: fleet.is_settled((killed,)), "others have what was lost", 90)
         assert fleet.says(killed)[0::2] == (0, ["lost"])
-        fleet.expect(cut, "workers_lost")
+        fleet.expect(cut, "workers_lost", away=1)
         fleet.machines.cut_off(cut)
         until(lambda: fleet.is_settled((killed, cut)), "others have what was cut off", 90)
         fleet.machines.connect(cut)

@@ -1,6 +1,7 @@
 """Tests that the packaged files for other programs match the program: the metrics in alerts and panels, and
 the table of what to do."""
 
+import functools
 import json
 import pathlib
 import re
@@ -18,6 +19,7 @@ from test_serve import Serving
 ROOT = pathlib.Path(__file__).parents[2]
 
 
+@functools.cache
 def alerts():
     [group] = yaml.safe_load((ROOT / "packaging/prometheus/alerts.yaml").read_text(encoding="utf-8"))["groups"]
     return group["rules"]

@@ -142,6 +142,12 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["iproute2"]),
     },
     Prerequisite {
+        what: "faketime",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["faketime", "now", "true"]),
+        install: Install::Debian(&["faketime"]),
+    },
+    Prerequisite {
         what: "openssl",
         gate: Gate::External,
         probe: Probe::Succeeds(&["openssl", "version"]),
@@ -504,6 +510,7 @@ mod tests {
                 "rclone",
                 "strace",
                 "ip",
+                "faketime",
                 "openssl",
                 "ruby",
                 "java",

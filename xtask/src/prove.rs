@@ -22,7 +22,7 @@ pub(crate) struct Part {
 enum Tests {
     /// Tests of a package, which cargo runs with these arguments.
     Cargo(&'static str, &'static [&'static str]),
-    /// External tests: a file, and perhaps `::` and a test in it.
+    /// External tests: files with blanks between them, or a file, `::` and a test in it.
     External(&'static str),
     /// External tests that mount file systems, which needs root.
     Mounting(&'static str),
@@ -138,12 +138,13 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_MOVES_SECONDS", "600")],
     },
     Part {
-        // Ten workers, four of which are disturbed five times. Then an hour without a store, on a clock that
-        // runs 30 times as fast.
+        // Ten workers, two with wrong clocks, and four of them are disturbed five times. Then an hour without a
+        // store, on a clock that runs 30 times as fast. The second file has full disks and stopped planners.
         name: "machines of a fleet",
-        tests: Tests::External("test_machines.py"),
+        tests: Tests::External("test_machines.py test_fleet.py"),
         variables: &[
             ("LOGHOLD_MACHINES", "10"),
+            ("LOGHOLD_CLOCKS_OFF_SECONDS", "420"),
             ("LOGHOLD_MACHINES_ROUNDS", "5"),
             ("LOGHOLD_STORE_AWAY_SECONDS", "120"),
         ],
@@ -243,7 +244,7 @@ impl Part {
         };
         let program = program.ok_or("the program was not built")?;
         let mut command = program.pytest(toolbox);
-        command.arg(format!("{EXTERNAL_DIRECTORY}/{tests}")).envs(variables);
+        command.args(tests.split(' ').map(|tests| format!("{EXTERNAL_DIRECTORY}/{tests}"))).envs(variables);
         // A container may forbid things even to root. pytest skips those tests.
         let (outcome, left_out) =
             tools::run_and_keep(&mut command, Stream::Stdout, |line| line.starts_with(LEFT_OUT));
@@ -292,8 +293,8 @@ mod tests {
         for part in PARTS {
             let (Tests::External(tests) | Tests::Mounting(tests)) = part.tests else { continue };
             let (file, test) = tests.split_once("::").unwrap_or((tests, ""));
-            let path = files::root().join(EXTERNAL_DIRECTORY).join(file);
-            let code = files::text(&path).unwrap_or_default();
+            let read = |file| files::text(&files::root().join(EXTERNAL_DIRECTORY).join(file));
+            let code: String = file.split(' ').map(read).collect::<Option<_>>().unwrap_or_default();
             assert!(code.contains(&format!("def {test}")), "{tests}");
             for (variable, _) in part.variables {
                 assert!(code.contains(&format!("number_of(\"{variable}\"")), "{file}: {variable}");
