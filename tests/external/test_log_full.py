@@ -1,6 +1,8 @@
 """Fills a file system again and again, all its blocks or all its inodes. Printed records are still there, and
 work continues afterwards."""
 
+import subprocess
+
 import pytest
 
 from file_systems import loop_file_system
@@ -77,6 +79,8 @@ def test_a_full_btrfs_which_copies_what_is_overwritten_takes_positions_and_trims
         log.run("init", "--max-size-data-file", 1 << 20)
         ids = log.append([b"x" * 1000] * 20_000)
         log.run("commit", "sealer", 1)
+        # Otherwise blocks that the last transaction has freed may come back.
+        subprocess.run(["sync", "--file-system", file_system.mount_point], check=True)
         file_system.leave_none()
         printed = ids_in(log.run("append", stdin=b"x" * 1000 + b"\n", code=None).stdout)
         for _ in range(5):
