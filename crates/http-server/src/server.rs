@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
@@ -32,6 +32,8 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long responses may continue after the server was told to end.
 const DRAIN_MAX: Duration = Duration::from_secs(8);
+/// How long a new connection may take to send its first request after that. Clients do not repeat this one.
+const FIRST_REQUEST_MAX: Duration = Duration::from_secs(1);
 /// The pause before the next connection is accepted, if the process had no room for one.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -174,7 +176,9 @@ async fn talk<A, F, B>(
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
+    let asked = Notify::new();
     let service = service_fn(|request| {
+        asked.notify_one();
         let (began, answered, times) = (Instant::now(), answer(request), &times);
         async move {
             let answer = answered.await;
@@ -187,11 +191,36 @@ async fn talk<A, F, B>(
         .header_read_timeout(IDLE_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let mut connection = std::pin::pin!(connection);
+    let may_end = async {
+        drop(ending.wait_for(|is_ending| *is_ending).await);
+        let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
+    };
     tokio::select! {
         _ended = connection.as_mut() => return,
-        _ending = ending.wait_for(|is_ending| *is_ending) => {}
+        () = may_end => {}
     }
     connection.as_mut().graceful_shutdown();
     // A client that went away needs no answer.
     let _gone = connection.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_that_was_accepted_before_the_end_gets_its_first_answer() {
+        let (mut client, socket) = tokio::io::duplex(4096);
+        let (_sender, ending) = watch::channel(true);
+        let answer = |_| async { Response::new("well".to_owned()) };
+        let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+        tokio::task::yield_now().await;
+        client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+        let mut got = String::new();
+        client.read_to_string(&mut got).await.unwrap();
+        assert!(got.ends_with("well"), "{got}");
+        talking.await.unwrap();
+    }
 }
