@@ -1,9 +1,11 @@
 """Runs engines as their users do. Each reads from an S3 endpoint, with the settings of `docs/serving.md`."""
 
+import contextlib
 import json
 import pathlib
 import subprocess
 import sys
+import threading
 
 import boto3
 import botocore.config
@@ -22,36 +24,52 @@ from hold import environment
 HTTPFS = pathlib.Path(sys.prefix, "httpfs")
 DUCKDB = """
 import json, sys, duckdb, duckdb_extension_httpfs
-connection = duckdb.connect(config={"allow_unsigned_extensions": "true"})
 folder = duckdb_extension_httpfs.__path__[0]
-connection.execute(f"LOAD '{folder}/extensions/v{duckdb.__version__}/httpfs.duckdb_extension'")
-connection.execute("SET s3_endpoint='%s'; SET s3_use_ssl=false; SET s3_url_style='path'" % sys.argv[1])
-connection.execute("SET TimeZone='UTC'; SET enable_progress_bar=false")
-if len(sys.argv) > 2:
-    connection.execute("SET s3_access_key_id='%s'; SET s3_secret_access_key='%s'" % tuple(sys.argv[2:]))
-for query in json.load(sys.stdin):
-    try:
-        print(json.dumps(connection.execute(query).fetchone()))
-    except UnicodeDecodeError as error:
-        # What it says may hold bytes of a file.
-        sys.exit(repr(error.object[:500]))
+for line in sys.stdin:
+    address, queries, keys = json.loads(line)
+    with duckdb.connect(config={"allow_unsigned_extensions": "true"}) as connection:
+        connection.execute(f"LOAD '{folder}/extensions/v{duckdb.__version__}/httpfs.duckdb_extension'")
+        connection.execute(f"SET s3_endpoint='{address}'; SET s3_use_ssl=false; SET s3_url_style='path'")
+        connection.execute("SET TimeZone='UTC'; SET enable_progress_bar=false")
+        if keys:
+            connection.execute("SET s3_access_key_id='%s'; SET s3_secret_access_key='%s'" % tuple(keys))
+        try:
+            print(json.dumps([connection.execute(query).fetchone() for query in queries]), flush=True)
+        except UnicodeDecodeError as error:
+            # What it says may hold bytes of a file.
+            sys.exit(repr(error.object[:500]))
 """
 
 
+class DuckDb:
+    """DuckDB in a process of its own, because two versions of it cannot share one. Each call gets a new
+    database. The process is kept until a call fails, because its start takes longer than most queries."""
+
+    def __init__(self):
+        self._process = None
+
+    def ask(self, address, queries, keys=(), seconds=90):
+        """Returns the first row of each query."""
+        if self._process is None:
+            words, pipes = [sys.executable, "-c", DUCKDB], dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+            self._process = subprocess.Popen(words, text=True, env=environment(PYTHONPATH=str(HTTPFS)), **pipes)
+        print(json.dumps([address, queries, keys]), file=self._process.stdin, flush=True)
+        limit = threading.Timer(seconds, self._process.kill)
+        limit.start()
+        line = self._process.stdout.readline()
+        limit.cancel()
+        assert line, self.close() or f"no answer within {seconds} s"
+        return json.loads(line)
+
+    def close(self):
+        """Ends the process, and returns what it has printed on stderr."""
+        process, self._process = self._process, None
+        return process and process.communicate()[1]
+
+
 def of_duckdb(address, queries, keys=(), seconds=90):
-    """Returns the first row of each query. DuckDB runs in a process of its own, because two versions of it
-    cannot share one."""
-    done = subprocess.run(
-        [sys.executable, "-c", DUCKDB, address, *keys],
-        input=json.dumps(queries),
-        capture_output=True,
-        text=True,
-        env=environment(PYTHONPATH=str(HTTPFS)),
-        timeout=seconds,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    return [json.loads(line) for line in done.stdout.splitlines()]
+    with contextlib.closing(DuckDb()) as engine:
+        return engine.ask(address, queries, keys, seconds)
 
 
 class Engines:

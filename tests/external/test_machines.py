@@ -17,7 +17,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import servers
-from engines import client, of_duckdb
+from engines import DuckDb, client, of_duckdb
 from hold import Hold, environment, number_of, until
 from machines import some_machines
 from test_fleet import PLAN
@@ -197,19 +197,20 @@ class Queries:
             self.away -= set(names)
 
     def _run(self, names):
-        while not self._is_over.is_set():
-            asked = [name for name in names if name not in self.away]
-            # The engines may use at most half of the cores.
-            self._is_over.wait(0.5)
-            for name in asked:
-                self._ask(name)
+        with contextlib.closing(DuckDb()) as engine:
+            while not self._is_over.is_set():
+                asked = [name for name in names if name not in self.away]
+                # The engines may use at most half of the cores.
+                self._is_over.wait(0.5)
+                for name in asked:
+                    self._ask(engine, name)
 
-    def _ask(self, name):
+    def _ask(self, engine, name):
         before = self._changes
         if name in self.away:
             return
         try:
-            [found] = of_duckdb(self.fleet.addresses[name], [self.SQL], KEYS, QUERY_SECONDS)
+            [found] = engine.ask(self.fleet.addresses[name], [self.SQL], KEYS, QUERY_SECONDS)
         except Exception as error:
             found = str(error)[-600:]
         # A worker that goes away during a query may make it fail.

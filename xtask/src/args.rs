@@ -18,7 +18,7 @@ usage: cargo xtask COMMAND
         the proofs for longer than the gates: more seeds, steps, kills and power cuts, every bit; some hours
         PART     only this one, such as \"power cuts\"; an unknown one is answered with the names of all
   bench NAME [ARGUMENT...]
-        the benches of bench/, `hold`, `log` or `joint`, in release mode; everything after `bench` is passed on";
+        a benchmark of docs/benchmarks.md, in release mode; everything after `bench` is passed on";
 
 /// What the command line asks for.
 #[derive(Debug, PartialEq, Eq)]

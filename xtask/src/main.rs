@@ -42,6 +42,7 @@ fn main() -> ExitCode {
             println!("{}", args::USAGE);
             Ok(())
         }
+        Command::Test(options) if !options.is_quick && !test::is_set_up() => return test::set_up(&arguments),
         Command::Test(options) => test::run(&options, &root),
         Command::Package => package::run(&root),
         Command::Tidy => tidy::run(&root),

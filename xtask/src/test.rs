@@ -1,8 +1,9 @@
 //! Runs all checks and tests with one command, the same here and everywhere else. The last lines say what was
 //! skipped.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitCode};
 use std::thread::ScopedJoinHandle;
 
 use crate::args::TestOptions;
@@ -32,6 +33,26 @@ const INTERLEAVINGS: [&str; 14] = [
     "data-manager/interleavings,rtrans/interleavings,data-manager/serde,rtrans/async,rtrans/serde,sealer/serde,host/default",
     "interleavings::",
 ];
+
+/// The whole run builds most things once and for no debugger. With these settings that takes the least work.
+const BUILD_ONCE: [(&str, &str); 3] = [
+    ("CARGO_INCREMENTAL", "0"),
+    ("CARGO_PROFILE_DEV_DEBUG", "false"),
+    ("CARGO_PROFILE_TEST_CODEGEN_UNITS", "1"),
+];
+
+/// Whether each setting for the whole run has a value, which may be the user's own.
+pub(crate) fn is_set_up() -> bool {
+    BUILD_ONCE.iter().all(|(name, _)| std::env::var_os(name).is_some())
+}
+
+/// Starts this program again with the missing settings, so that every cargo below it has them.
+pub(crate) fn set_up(arguments: &[String]) -> ExitCode {
+    let missing = BUILD_ONCE.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
+    let error = Command::new("/proc/self/exe").arg0("xtask").args(arguments).envs(missing).exec();
+    eprintln!("xtask cannot start itself again: {error}");
+    ExitCode::FAILURE
+}
 
 /// Runs the steps until one fails. The last lines printed are the summaries of the test runner.
 pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
