@@ -285,7 +285,7 @@ impl ManifestChain {
         };
         match self.head() {
             Some(head) if !is_after(head) => {
-                Err(format!("it does not begin behind record {}", head.last_transid))
+                Err(format!("it does not begin after record {}", head.last_transid))
             }
             _ => Ok(self.live.len()..self.live.len()),
         }

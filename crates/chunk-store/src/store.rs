@@ -283,15 +283,13 @@ impl Store {
         let refused = |what: String| Err(Error::StoreRefused { what });
         let [winner] = winners.as_slice() else {
             return refused(format!(
-                "of {WRITERS} writers of one name {} were told that they had won",
+                "of {WRITERS} writers of one name {} got the answer that they had won",
                 winners.len()
             ));
         };
         for client in clients.iter().take(ways) {
             if client.place.get(name, PROBE_BYTES as u64)? != Some(probe(*winner)) {
-                return refused(
-                    "it holds what another writer wrote than the one that it told to have won".to_owned(),
-                );
+                return refused("it holds the bytes of another writer than the winner".to_owned());
             }
         }
         if self.place.put_new(name, probe(WRITERS))? != Created::Before {

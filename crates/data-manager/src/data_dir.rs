@@ -166,7 +166,7 @@ impl LocalDataSource {
             self.scan_into(&mut found, &contents.deleted, places)?;
             // A new data directory has no catalogue either, which is no reason for a warning.
             if !found.ready.is_empty() && self.access == Access::Own {
-                tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the catalogue was made anew from the directories");
+                tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the catalogue was rebuilt from the directories");
             }
         }
         Ok((contents, found))

@@ -86,7 +86,7 @@ impl DataDirs {
             let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
             opened.found.ready.retain(|ready_chunk| seen.insert(ready_chunk.id));
             opened.tell_apart().map_err(|error| {
-                Error::io("numbering anew what lies in data directories that were used apart", error)
+                Error::io("renumbering the chunks of data directories that were used apart", error)
             })?;
             opened.drop_repeated_parts(seen);
         }

@@ -203,7 +203,7 @@ impl Outgoing {
         self.offsets.len() as u64
     }
 
-    /// The id behind the last record.
+    /// The id after the last record.
     pub(crate) fn next(&self) -> u64 {
         self.first.wrapping_add(self.count())
     }

@@ -1,5 +1,5 @@
 //! Which of the options that every command takes have an effect where: the help of a command shows those, and no others.
-//! A script that gives one to all of its commands goes on working.
+//! A script that gives one to all of its commands still works.
 
 use clap::{Arg, Command, CommandFactory};
 

@@ -82,7 +82,7 @@ pub(crate) fn take(hold: &Hold, arguments: &LeaseNewArguments, tables: &[String]
     let mut selection = Selection::find(hold, question)?;
     // If a range has no chunk at all, there is nothing to hold.
     if !allow_gaps || selection.chunks.is_empty() {
-        let hint = "--allow-gaps goes on with what is there";
+        let hint = "--allow-gaps continues with the blocks that are here";
         let gaps = selection.expect_no_gaps(dataset);
         gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
     }

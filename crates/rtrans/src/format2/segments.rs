@@ -244,7 +244,7 @@ impl SegmentSet {
                 first,
                 upto.saturating_sub(1),
                 None,
-                "the records behind its last one are missing",
+                "the records after its last one are missing",
             ),
             other => other,
         }

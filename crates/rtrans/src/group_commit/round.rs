@@ -1,4 +1,4 @@
-//! Who waits for a group commit, and how they are woken: the threads and futures of a [`Round`], and the followers of the
+//! Wakes the waiters of a group commit: the threads and futures of a [`Round`], and the followers of the
 //! log.
 
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -46,7 +46,7 @@ impl Round {
     /// Has a future woken at the end, unless the end is there; returns whether it is.
     pub(crate) fn register(&self, waker: &Waker) -> bool {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        // Looked at under the lock that the end takes: a waker is not put behind the last one that is woken.
+        // Looked at under the lock that the end takes: no waker is added after the last one was woken.
         if self.outcome.get().is_some() {
             return true;
         }
@@ -98,7 +98,7 @@ impl Wake for Unpark {
 #[cfg(feature = "async")]
 const WAKERS_MAX: usize = 1 << 16;
 
-/// Tells that something has moved.
+/// Reports that the log has new records.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
     /// Threads and futures that wait, or are about to.

@@ -280,7 +280,8 @@ fn audit_positions(disk: &Disk, audit: &mut Audit<'_>) -> Result<(), Error> {
             // since.
             Ok(Some(position)) if position.generation < in_log => continue,
             Ok(None) => {
-                "nothing in it is a position: the consumer goes on from what the log itself knows".to_owned()
+                "nothing in it is a position: the consumer continues at the position that the log itself has"
+                    .to_owned()
             }
             Ok(Some(Position { transid, .. })) if transid > last => {
                 format!("it is at {transid}, beyond the last record: it is set back when the log is opened")

@@ -103,7 +103,7 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
 
 fn others_there() -> Error {
     Error::Unsupported {
-        what: "going on with an import behind which the log has records that are not the other log's",
+        what: "continuing an import after which the log has records of its own",
         instead: "roll the log back to where the import began, and begin again",
     }
 }

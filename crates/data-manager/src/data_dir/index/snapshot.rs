@@ -206,7 +206,7 @@ impl<'a> IndexSnapshot<'a> {
             return Err("its tables are damaged".to_string());
         }
         if body.len().div_ceil(RECORD_BYTES) > header.count {
-            return Err("it goes on behind its last record".to_string());
+            return Err("it continues after its last record".to_string());
         }
         header.read_tables(tables, body).ok_or_else(|| "its tables do not fit its header".to_string())
     }

@@ -92,7 +92,7 @@ pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> Outcome<Exi
         Some(exit) => Err(Failure::new(exit, format!("stopped before {left} could be healed"))),
         _ if not_healed > 0 => {
             let failure = Failure::new(Exit::Corrupt, format!("{left} could not be healed"));
-            Err(failure.hint("what is damaged is put aside in .quarantine, and what is missing is shown again when it is back; or fetch them anew with `loghold chunk get`"))
+            Err(failure.hint("damaged chunks are moved to .quarantine, and missing ones are shown again when they are back; or download them again with `loghold chunk get`"))
         }
         _ => Ok(Exit::Done),
     }

@@ -61,7 +61,7 @@ pub(crate) fn troubles(outlook: &Outlook) -> Vec<Trouble> {
     }
     if survey.copies_overdue > 0 {
         let what = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
-        add("copies_missing", what, "`loghold fleet status` shows where, and who needs care");
+        add("copies_missing", what, "`loghold fleet status` shows the workers that lack them, and why");
     }
     troubles
 }

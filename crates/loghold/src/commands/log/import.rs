@@ -106,7 +106,7 @@ fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Ma
     let from = from.canonicalize().unwrap_or_else(|_| from.to_owned());
     if last > 0 {
         let message = format!(
-            "all of {} is copied behind record {last}, also what an import that was through has copied before",
+            "all of {} is copied after record {last}, also the records that a finished import has copied before",
             from.display()
         );
         context.notes.say(&message);
@@ -118,11 +118,11 @@ fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Ma
 fn of_import(error: Error, signal: Option<Exit>, mark: &Mark, last: Option<TransId>) -> Failure {
     if let Error::Unsupported { .. } = error {
         return Failure::usage(format!(
-            "an import from {} was cut off, and what is behind record {} is not, or not only, from the log that is named now",
+            "an import from {} was cut off, and the records after {} are not all from the log that is named now",
             mark.from, mark.after
         ))
         .hint(format!(
-            "name that log to go on with it, or take back what is behind record {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARK} in the log's directory",
+            "name that log to continue with it, or remove the records after {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARK} in the log's directory",
             mark.after
         ));
     }
@@ -134,7 +134,7 @@ fn of_import(error: Error, signal: Option<Exit>, mark: &Mark, last: Option<Trans
     match last.map_or(0, TransId::get).saturating_sub(mark.after) {
         0 => failure,
         count => failure.hint(format!(
-            "{} of the other log were copied: the same command goes on behind them, and `loghold log truncate --after {}` takes them back",
+            "{} of the other log were copied: the same command continues after them, and `loghold log truncate --after {}` takes them back",
             counted(count, "record"),
             mark.after
         )),
