@@ -163,7 +163,7 @@ impl File {
     /// Asks the file system to overwrite bytes in place instead of copying them, so that this is also
     /// possible on a full disk.
     ///
-    /// The file must be empty. File systems without such an option ignore this.
+    /// The file must be empty. On btrfs it has one block of zeros afterwards. Other file systems ignore this.
     pub fn overwrite_in_place(&self) {
         self.content.overwrite_in_place();
     }

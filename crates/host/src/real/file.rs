@@ -112,8 +112,8 @@ impl Content for RealFile {
             && let Ok(flags) = ioctl_getflags(&self.file)
         {
             ioctl_setflags(&self.file, flags | IFlags::NOCOW).unwrap_or_default();
-            // Without a block of its own a short file is kept among the metadata, and each write needs a free block.
-            fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, File::BLOCK_BYTES as u64).unwrap_or_default();
+            // A shorter file is kept among the metadata, where each write needs a free block.
+            self.preallocate(File::BLOCK_BYTES as u64).unwrap_or_default();
         }
     }
 
