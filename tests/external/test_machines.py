@@ -201,7 +201,7 @@ class Queries:
             while not self._is_over.is_set():
                 asked = [name for name in names if name not in self.away]
                 # The engines may use at most half of the cores.
-                self._is_over.wait(0.5)
+                self._is_over.wait(1)
                 for name in asked:
                     self._ask(engine, name)
 
