@@ -13,7 +13,7 @@ import pytest
 
 from hold import number_of
 from log_program import LogProgram, check_prefix, ids_in
-from system_calls import begun, begun_by_all
+from system_calls import begun, begun_by_all, numbered
 
 # The number of failures of each kind. A run makes some hundreds of calls.
 CASES = number_of("LOGHOLD_CALL_FAULTS", 25)
@@ -160,20 +160,25 @@ def test_a_kill_at_any_call_of_an_orderly_end_takes_nothing_that_was_printed(bin
 
     code, printed = run("fsync", "error=EIO", 60000)
     assert code == 143 and len(printed) == len(RECORDS)
-    cases = [(call, when) for call in calls for when in range(1, begun((place / "trace").read_text(), call) + 1)]
+    trace = (place / "trace").read_text()
+    cases = [(call, when) for call in calls for when in range(1, begun(trace, call) + 1)]
     assert {"pwrite64", "fdatasync"} <= {call for call, _ in cases}, f"it ends without telling so durably: {cases}"
-    killed = 0
+    # Other threads close their files while the process ends, and get more or less far with that in each run.
+    ending = next(line.split()[0] for line in reversed(trace.splitlines()) if " fdatasync(" in line)
+    own = set(numbered("\n".join(line for line in trace.splitlines() if line.startswith(f"{ending} "))))
+    killed = set()
     for call, when in cases:
         code, printed = run(call, "signal=KILL", when)
         what = f"killed at {call} number {when} of {cases}: exit {code}"
-        killed += code == -signal.SIGKILL
+        killed |= {(call, when)} if code == -signal.SIGKILL else set()
         assert len(printed) == len(RECORDS), what
         assert log.records() == wanted, what
         assert log.check() == [], what
         assert log.append([b"after"]) == [len(wanted) + 1], what
         assert log.records() == [*wanted, b"after"], what
-    print(f"{killed} of {len(cases)} kills came")
-    assert 2 * killed >= len(cases), "the kills miss the end"
+    print(f"{len(killed)} of {len(cases)} kills came, and {len(killed & own)} of {len(own)} in the thread that ends the log")
+    assert 2 * len(killed & own) >= len(own), "the kills miss the end"
+    assert {("pwrite64", 1), ("fdatasync", 1)} <= killed
 
 
 def test_a_start_that_gets_no_thread_to_help_it_reads_a_large_file_alone(binary, place, strace):
