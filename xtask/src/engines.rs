@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::python_packages::Installer;
 use crate::{files, tools};
 
 /// One release on each line, with the packages that it needs.
@@ -37,7 +38,7 @@ impl Engines {
     }
 
     /// Installs the missing releases, and removes those that are no longer on the list.
-    pub(crate) fn install(&self, python: &Path) -> Result<(), String> {
+    pub(crate) fn install(&self, installer: &Installer) -> Result<(), String> {
         for old in files::names(&self.folder) {
             if self.lines.iter().all(|line| release(line) != old) {
                 files::remove(&self.folder.join(old))?;
@@ -48,7 +49,7 @@ impl Engines {
         std::thread::scope(|scope| {
             let lanes = (0..LANES).map(|lane| {
                 let mut lines = missing.iter().skip(lane).step_by(LANES);
-                scope.spawn(move || lines.try_for_each(|line| self.install_release(line, python)))
+                scope.spawn(move || lines.try_for_each(|line| self.install_release(line, installer)))
             });
             let lanes: Vec<_> = lanes.collect();
             lanes.into_iter().try_for_each(|lane| {
@@ -64,38 +65,30 @@ impl Engines {
     }
 
     /// The folder gets its final name last, so that an interrupted installation starts again from nothing.
-    fn install_release(&self, line: &str, python: &Path) -> Result<(), String> {
+    fn install_release(&self, line: &str, installer: &Installer) -> Result<(), String> {
         let made = self.folder.join(format!("{}.part", release(line)));
         files::make_directory(&made)?;
-        // pip's cache would keep a second copy of each package.
-        let options = ["--quiet", "--no-deps", "--no-cache-dir", "--disable-pip-version-check"];
-        let pip = |words: &[&str]| {
-            let mut command = Command::new(python);
-            command.args(["-m", "pip"]).args(words).arg(&made).args(options).args(line.split_whitespace());
-            tools::run(&mut command)
-        };
         if line.starts_with("pyspark==") {
-            pip(&["download", "--dest"])?;
-            unpack_spark(&made)?;
+            let archive = made.join("spark.tar.gz");
+            installer.fetch_source(release(line), &archive)?;
+            unpack_spark(&archive, &made)?;
         } else {
-            pip(&["install", "--no-compile", "--target"])?;
+            let mut command = installer.install();
+            tools::run(command.args(["--no-deps", "--target"]).arg(&made).args(line.split_whitespace()))?;
         }
         files::rename(&made, &self.folder.join(release(line)))
     }
 }
 
 /// Spark comes as a source archive. pip would pack all of it again to install it, and then unpack it again.
-fn unpack_spark(made: &Path) -> Result<(), String> {
-    let names = files::names(made);
-    let [archive] = names.as_slice() else { return Err(format!("Spark came as {names:?}")) };
-    let archive = made.join(archive);
+fn unpack_spark(archive: &Path, made: &Path) -> Result<(), String> {
     let mut command = Command::new("tar");
-    command.arg("-xzf").arg(&archive).arg("-C").arg(made).args(["--strip-components=1", "--wildcards"]);
+    command.arg("-xzf").arg(archive).arg("-C").arg(made).args(["--strip-components=1", "--wildcards"]);
     // The same layout that pip makes.
     command.arg("--transform=s,^[^/]*/deps/,spark/pyspark/,;s,^[^/]*/lib/,spark/pyspark/python/lib/,");
     command.args(UNUSED_OF_SPARK.map(|name| format!("--exclude=*/{name}*")));
     tools::run(command.args(["*/pyspark/*", "*/deps/jars/*", "*/deps/bin/*", "*/lib/py4j*"]))?;
-    files::remove_file(&archive)
+    files::remove_file(archive)
 }
 
 /// Returns the lines that name a release.

@@ -15,6 +15,7 @@ mod files;
 mod package;
 mod prerequisites;
 mod prove;
+mod python_packages;
 mod rust_tests;
 #[expect(
     clippy::disallowed_methods,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::engines::Engines;
+use crate::python_packages::Installer;
 use crate::{files, tools};
 
 /// The Python packages with their versions. The path starts at the root.
@@ -341,7 +342,7 @@ impl Toolbox {
         match install {
             Install::Debian(packages) => self.install_debian_packages(packages),
             Install::PyPi => self.install_python_packages(),
-            Install::Engines => self.engines().install(&self.python()),
+            Install::Engines => self.engines().install(&Installer::of(&self.python())?),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
                 // Node.js has its own list of authorities, but a network may have one that only the system
@@ -399,14 +400,10 @@ impl Toolbox {
         let requirements = self.root.join(PYTHON_REQUIREMENTS);
         files::remove(&self.venv())?;
         tools::run(Command::new("python3").args(["-m", "venv"]).arg(self.venv()))?;
-        // Python compiles the modules that it imports. pip would compile all of them.
-        let pip = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
-        let mut command = Command::new(self.python());
-        command.args(pip).arg("--requirement").arg(&requirements);
-        tools::run(&mut command)?;
-        let mut command = Command::new(self.python());
-        command.args(pip).args(["--no-deps", "--target"]);
-        tools::run(command.arg(self.venv().join("httpfs")).args(BESIDE))?;
+        let installer = Installer::of(&self.python())?;
+        tools::run(installer.install().arg("--requirement").arg(&requirements))?;
+        let beside = self.venv().join("httpfs");
+        tools::run(installer.install().args(["--no-deps", "--target"]).arg(beside).args(BESIDE))?;
         let text = files::text(&requirements).ok_or_else(|| format!("{PYTHON_REQUIREMENTS} is gone"))?;
         files::write(&self.stamp(), &text)
     }

@@ -149,6 +149,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/relay.py",
         "packaging/build.py",
         "packaging/python/loghold",
+        "xtask/fetch_source.py",
     ];
     run(&[&["-m", "mypy", "--strict", "--cache-dir=/dev/null"], &typed[..]].concat())
 }

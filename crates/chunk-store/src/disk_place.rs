@@ -3,16 +3,13 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
-use host::{Disk, Kind, if_there, is_unpublished};
+use host::{Disk, Kind, if_there, is_unpublished, locked};
 
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
-
-/// How many temporary names are tried. Crashes and other writers of the same directory may leave some in use.
-const UNPUBLISHED_MAX: u32 = 1024;
 
 /// A directory of a disk.
 #[derive(Debug)]
@@ -30,7 +27,7 @@ impl DiskPlace {
 
     /// Returns the directory to read from.
     fn there(&self) -> Disk {
-        let mut there = self.there.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut there = locked(&self.there);
         if matches!(there.is_in_place(), Ok(false))
             && let Ok(newer) = Disk::open_existing(there.root())
         {
@@ -52,39 +49,10 @@ impl DiskPlace {
         Ok(&self.disk)
     }
 
-    /// Writes and syncs a file under a temporary name, and lets `bring` rename it.
-    fn publish(
-        &self,
-        name: &str,
-        bytes: &[u8],
-        bring: impl Fn(&Path, &Path) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let (path, disk) = (Path::new(name), self.own()?);
-        let directory = path.parent().unwrap_or(Path::new(""));
-        disk.create_dir_all(directory)?;
-        let (beside, file) = self.create_beside(directory)?;
-        let written = file.write_all_at(bytes, 0).and_then(|()| file.sync());
-        drop(file);
-        // The commit point.
-        if let Err(error) = written.and_then(|()| bring(&beside, path)) {
-            // The first error is the one to report. A file that stays behind has a temporary name, and is
-            // never read.
-            drop(self.disk.remove_file(&beside));
-            return Err(error);
-        }
-        self.disk.sync_dir(directory)
-    }
-
-    fn create_beside(&self, directory: &Path) -> io::Result<(std::path::PathBuf, host::File)> {
-        for number in 0..UNPUBLISHED_MAX {
-            let beside = directory.join(format!(".unpublished-{number}"));
-            match self.disk.create_file(&beside) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                made => return made.map(|file| (beside, file)),
-            }
-        }
-        // `AlreadyExists` would mean that the object is there.
-        Err(io::Error::other("too many unpublished files were left here"))
+    /// Returns the disk to write an object to, and makes the object's directory.
+    fn prepare(&self, object: &Path) -> io::Result<&Disk> {
+        self.own()?.create_dir_all(object.parent().unwrap_or(Path::new("")))?;
+        Ok(&self.disk)
     }
 
     /// Reads a part of a file. `part` chooses it by the length of the file.
@@ -112,16 +80,17 @@ impl DiskPlace {
 
 impl Place for DiskPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-        self.publish(name, &bytes, |from, to| self.disk.replace(from, to)).map_err(|error| failed(&error))
+        let path = Path::new(name);
+        self.prepare(path).and_then(|disk| disk.publish_file(path, &bytes)).map_err(|error| failed(&error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        // `claim` never replaces a file, so it decides. The check before it only saves writing the file.
-        if self.own().and_then(|disk| disk.stat(Path::new(name))).is_ok() {
+        let path = Path::new(name);
+        // `publish_new` decides. The check before it only saves writing the file.
+        if self.own().and_then(|disk| disk.stat(path)).is_ok() {
             return self.keep(name);
         }
-        let published = self.publish(name, &bytes, |from, to| self.disk.claim(from, to));
-        match published {
+        match self.prepare(path).and_then(|disk| disk.publish_new(path, &bytes)) {
             Ok(()) => Ok(Created::Now),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.keep(name),
             Err(error) => Err(failed(&error)),
@@ -200,7 +169,8 @@ mod tests {
     fn files_that_crashes_have_left_are_not_taken_for_the_object() {
         let dir = tempfile::tempdir().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
-        for number in 0..UNPUBLISHED_MAX {
+        // All temporary names that a disk tries.
+        for number in 0..1024 {
             disk.create_file(Path::new(&format!(".unpublished-{number}"))).unwrap();
         }
         let error = DiskPlace::new(disk).put_new("a", "new".into()).unwrap_err();

@@ -54,17 +54,21 @@ pub struct DataChunk {
     pub files: HashMap<String, String>,
 }
 
-impl fmt::Debug for DataChunk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let DataChunk { id, dataset_id, block_range, files } = self;
-        f.debug_struct("DataChunk")
-            .field("id", &HexId(id))
-            .field("dataset_id", &HexId(dataset_id))
-            .field("block_range", block_range)
-            .field("files", files)
-            .finish()
-    }
+/// Implements `Debug` for a struct, with the fields before the semicolon as hexadecimal ids.
+macro_rules! debug_with_ids {
+    ($name:ident: $($id:ident),+; $($other:ident),+) => {
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                let $name { $($id,)+ $($other),+ } = self;
+                let mut shown = f.debug_struct(stringify!($name));
+                shown$(.field(stringify!($id), &HexId($id)))+$(.field(stringify!($other), $other))+.finish()
+            }
+        }
+    };
 }
+pub(crate) use debug_with_ids;
+
+debug_with_ids!(DataChunk: id, dataset_id; block_range, files);
 
 /// A pinned chunk: its files stay available and unchanged until the last clone is dropped.
 pub trait DataChunkRef: Send + Sync + Clone {

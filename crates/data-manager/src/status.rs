@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::assignment::Priority;
-use crate::data_chunk::{BlockRange, ChunkId, DatasetId, HexId};
+use crate::data_chunk::{BlockRange, ChunkId, DatasetId, HexId, debug_with_ids};
 
 /// The state of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize)]
@@ -98,29 +98,9 @@ pub struct ChunkStatus {
     pub path: Option<PathBuf>,
 }
 
-impl fmt::Debug for ChunkStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChunkStatus")
-            .field("id", &HexId(&self.id))
-            .field("dataset_id", &HexId(&self.dataset_id))
-            .field("dataset_name", &self.dataset_name)
-            .field("block_range", &self.block_range)
-            .field("state", &self.state)
-            .field("is_wanted", &self.is_wanted)
-            .field("priority", &self.priority)
-            .field("attempts", &self.attempts)
-            .field("last_error", &self.last_error)
-            .field("last_failure", &self.last_failure)
-            .field("next_try_in", &self.next_try_in)
-            .field("source", &self.source)
-            .field("bytes_done", &self.bytes_done)
-            .field("bytes_total", &self.bytes_total)
-            .field("pins", &self.pins)
-            .field("pinned_for", &self.pinned_for)
-            .field("leases", &self.leases)
-            .field("path", &self.path)
-            .finish()
-    }
+debug_with_ids! {
+    ChunkStatus: id, dataset_id; dataset_name, block_range, state, is_wanted, priority, attempts, last_error,
+    last_failure, next_try_in, source, bytes_done, bytes_total, pins, pinned_for, leases, path
 }
 
 /// A download in progress.
@@ -140,17 +120,7 @@ pub struct ChunkProgress {
     pub bytes_total: Option<u64>,
 }
 
-impl fmt::Debug for ChunkProgress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChunkProgress")
-            .field("id", &HexId(&self.id))
-            .field("dataset_id", &HexId(&self.dataset_id))
-            .field("block_range", &self.block_range)
-            .field("bytes_done", &self.bytes_done)
-            .field("bytes_total", &self.bytes_total)
-            .finish()
-    }
-}
+debug_with_ids!(ChunkProgress: id, dataset_id; block_range, bytes_done, bytes_total);
 
 /// Counters and gauges of the whole hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
@@ -242,13 +212,4 @@ pub struct PinStatus {
     pub blocks_removal: bool,
 }
 
-impl fmt::Debug for PinStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PinStatus")
-            .field("id", &HexId(&self.id))
-            .field("pins", &self.pins)
-            .field("pinned_for", &self.pinned_for)
-            .field("blocks_removal", &self.blocks_removal)
-            .finish()
-    }
-}
+debug_with_ids!(PinStatus: id; pins, pinned_for, blocks_removal);

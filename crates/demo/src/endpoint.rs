@@ -9,39 +9,38 @@ use object_cache::{Cache, CacheOptions, CachedStore};
 use object_store::memory::InMemory;
 use object_store::path::Path as Key;
 use object_store::{ObjectStore, ObjectStoreExt};
+use quantity::show_bytes;
 use s3_endpoint::{Bucket, Endpoint};
 use tokio::net::TcpListener;
 
-/// What the client has read.
-#[derive(Debug)]
-pub(crate) struct Read {
-    pub(crate) address: String,
-    /// The first half was read before the object was replaced, and the second half after it.
-    pub(crate) bytes: Vec<u8>,
-    /// How many bytes came from the bucket, for this reader and for an earlier one.
-    pub(crate) bucket_bytes: u64,
-}
-
-pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<Read, Box<dyn Error>> {
+/// Returns the proof.
+pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<String, Box<dyn Error>> {
     let bucket = Arc::new(InMemory::new());
-    bucket.put(&key(), object.into()).await?;
+    bucket.put(&key(), object.clone().into()).await?;
     let cache = Cache::open(dir, CacheOptions::default())?;
     let store = CachedStore::new(&cache, "memory://demo", Arc::clone(&bucket) as Arc<dyn ObjectStore>);
     let endpoint = Endpoint::new([("demo".to_owned(), Bucket::sorted(Arc::new(store)))]);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}", listener.local_addr()?);
-    tokio::select! {
-        bytes = read_twice(&address, &bucket) => {
-            Ok(Read { bytes: bytes?, bucket_bytes: cache.counters().source_bytes, address })
-        }
-        () = endpoint.serve(listener, std::future::pending()) => Err("it has ended".into()),
+    let bytes = tokio::select! {
+        bytes = read_twice(&address, &bucket) => bytes?,
+        () = endpoint.serve(listener, std::future::pending()) => return Err("it has ended".into()),
+    };
+    if bytes != object {
+        return Err("a reader got bytes of another version".into());
     }
+    let (read, fetched) = (show_bytes(object.len() as u64), show_bytes(cache.counters().source_bytes));
+    Ok(format!(
+        "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nit was replaced in the middle of \
+         the second reading, which got the rest of what it began"
+    ))
 }
 
 fn key() -> Key {
     Key::from("blocks")
 }
 
+/// Returns the bytes of the second reading. The object is replaced after their first half.
 async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn Error>> {
     let settings = [
         ("aws_access_key_id", "local"),

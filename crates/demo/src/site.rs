@@ -5,11 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
+use host::locked;
 use http_body_util::StreamBody;
 use http_server::Server;
 use hyper::body::{Body, Frame, Incoming};
@@ -73,7 +74,7 @@ impl Site {
     }
 
     pub(crate) fn add(&self, files: impl IntoIterator<Item = (String, Bytes)>) {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner).extend(files);
+        locked(&self.files).extend(files);
     }
 
     fn answer(
@@ -82,9 +83,9 @@ impl Site {
     ) -> Response<impl Body<Data = Bytes, Error = io::Error> + use<>> {
         self.requests.fetch_add(1, Relaxed);
         let path = request.uri().path().trim_start_matches('/');
-        let file = self.files.lock().unwrap_or_else(PoisonError::into_inner).get(path).cloned();
+        let file = locked(&self.files).get(path).cloned();
         let Some(file) = file else { return empty(StatusCode::NOT_FOUND) };
-        let fault = self.faults.lock().unwrap_or_else(PoisonError::into_inner).remove(path);
+        let fault = locked(&self.faults).remove(path);
         if let Some(Fault::Busy) = fault {
             let mut busy = empty(StatusCode::SERVICE_UNAVAILABLE);
             busy.headers_mut().insert(RETRY_AFTER, 1.into());

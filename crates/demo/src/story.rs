@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use data_manager::data_chunk::{ChunkId, DataChunk, DataChunkRef, DatasetId};
+use data_manager::data_chunk::{ChunkId, DataChunk, DataChunkRef, dataset_id};
 use data_manager::options::{Network, Options};
 use data_manager::verify::Verify;
 use data_manager::{ChunkRef, Hold};
@@ -72,37 +72,23 @@ impl fmt::Display for Step {
 }
 
 /// Why the demo ended early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A call of the hold failed.
-    Hold(data_manager::Error),
+    #[error(transparent)]
+    Hold(#[from] data_manager::Error),
     /// A call of the system failed.
+    #[error("{0}: {1}")]
     Io(&'static str, io::Error),
     /// Some bytes differ from those that were served.
+    #[error("{0}")]
     Corrupt(String),
     /// Something did not work as promised.
+    #[error("{0}")]
     Wrong(String),
     /// The listener ended the demo after this many steps.
+    #[error("stopped after step {0}")]
     Stopped(usize),
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::Hold(error) => error.fmt(f),
-            Error::Io(what, error) => write!(f, "{what}: {error}"),
-            Error::Corrupt(what) | Error::Wrong(what) => f.write_str(what),
-            Error::Stopped(steps) => write!(f, "stopped after step {steps}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
-
-impl From<data_manager::Error> for Error {
-    fn from(error: data_manager::Error) -> Error {
-        Error::Hold(error)
-    }
 }
 
 type Result<T> = std::result::Result<T, Error>;
@@ -190,7 +176,7 @@ impl Story<'_> {
             .enumerate()
             .map(|(number, chunk)| DataChunk {
                 id: chunk_id(chunk),
-                dataset_id: dataset_id(),
+                dataset_id: dataset_id(DATASET),
                 block_range: chunk.blocks.clone(),
                 files: chunk
                     .files
@@ -243,7 +229,7 @@ impl Story<'_> {
 
     /// Every block is found, and the reason for a missing one is shown.
     fn find(&mut self, hold: &Hold, served: &Served) -> Result<()> {
-        let dataset = dataset_id();
+        let dataset = dataset_id(DATASET);
         let mut found = 0;
         for chunk in served.chunks.iter().skip(1) {
             for block in chunk.blocks.clone() {
@@ -281,7 +267,7 @@ impl Story<'_> {
         hold.download_chunk(refreshed)?;
         let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
         let files = check_digests(&chunk, descriptor)?;
-        let coverage = hold.coverage(dataset_id());
+        let coverage = hold.coverage(dataset_id(DATASET));
         let proof = format!("blocks that are here now: {coverage:?}");
         self.tell_with(
             "the missing object turns up: asked for again with fresh URLs, it is fetched at once",
@@ -336,7 +322,7 @@ impl Story<'_> {
         let hold = Hold::open(self.options())?;
         // The first chunk arrived last, and is still here. The second one was deleted.
         let first = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
-        let pin = hold.find_chunk(dataset_id(), first);
+        let pin = hold.find_chunk(dataset_id(DATASET), first);
         let took = self.clock.monotonic().saturating_sub(began);
         let here = hold.list_chunks().len();
         if here != served.chunks.len() - 1 {
@@ -357,36 +343,15 @@ impl Story<'_> {
     fn read_through_the_endpoint(&mut self, served: &Served) -> Result<()> {
         let files = served.chunks.first().into_iter().flat_map(|chunk| chunk.files.values());
         let object: Vec<u8> = files.flatten().copied().collect();
-        let dir = self.data_dir.join(".objects");
-        let read = self.runtime.block_on(read_while_replaced(&dir, object.clone()));
-        let read = read.map_err(|error| failed(format!("reading through the endpoint: {error}")))?;
-        if read.bytes != object {
-            return Err(failed("a reader got bytes of another version"));
-        }
-        let proof = format!(
-            "{}/demo/blocks: {} read twice, {} from the bucket;\nit was replaced in the middle of the second \
-             reading, which got the rest of what it began",
-            read.address,
-            show_bytes(object.len() as u64),
-            show_bytes(read.bucket_bytes)
-        );
+        let proof = self.runtime.block_on(read_while_replaced(&self.data_dir.join(".objects"), object));
+        let proof = proof.map_err(|error| failed(format!("reading through the endpoint: {error}")))?;
         self.tell("a client of S3 reads through the endpoint while its object is replaced", proof)
     }
 
     /// An appended record is in SQL at once.
     fn read_as_a_table(&mut self) -> Result<()> {
-        let told = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock)
-            .map_err(|error| failed(format!("the table: {error}")))?;
-        let [before, after] = told.rows;
-        if after != before + 1 {
-            return Err(failed(format!("a table of {before} rows and one more had {after}")));
-        }
-        let proof = format!(
-            "{} sealed, {before} rows in the table; one more record is appended,\nand {:.1} ms later the \
-             table has {after} rows\nDuckDB, Polars and others read such tables from `loghold serve --plan FILE --log DIR`",
-            counted(told.chunks, "chunk"),
-            told.took.as_secs_f64() * 1e3
-        );
+        let proof = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
+        let proof = proof.map_err(|error| failed(format!("the table: {error}")))?;
         self.tell("a log is a table: each record is in the next query after its append", proof)
     }
 }
@@ -433,10 +398,6 @@ fn faults(chunks: &[DemoChunk]) -> HashMap<String, Fault> {
         Some((format!("{number}/{}", chunk.files.keys().next_back()?), fault))
     });
     planted.collect()
-}
-
-fn dataset_id() -> DatasetId {
-    Sha256::digest(DATASET).into()
 }
 
 fn chunk_id(chunk: &DemoChunk) -> ChunkId {

@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use host::Clock;
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use object_store::path::Path as Key;
+use quantity::counted;
 use rtrans::{Log, Options, TypeNo};
 use sealer::{IcebergManifests, LiveStore, Plan, Sealer, Source, Store};
 use serde_json::Value;
@@ -28,17 +28,12 @@ file = "readings.parquet"
 columns = [{ name = "value", type = "i64" }]
 "#;
 
-/// What the table showed.
-#[derive(Debug)]
-pub(crate) struct Told {
-    pub(crate) chunks: usize,
-    /// The number of rows before the last record was appended, and after it.
-    pub(crate) rows: [u64; 2],
-    /// The time from the end of the last append until the table was read.
-    pub(crate) took: Duration,
-}
-
-pub(crate) fn append_and_look(runtime: &Runtime, dir: &Path, clock: &Clock) -> Result<Told, Box<dyn Error>> {
+/// Returns the proof.
+pub(crate) fn append_and_look(
+    runtime: &Runtime,
+    dir: &Path,
+    clock: &Clock,
+) -> Result<String, Box<dyn Error>> {
     let log = Log::open(dir, Options::default())?;
     let append = |value: u64| log.append(TypeNo(1), format!("{{\"value\":{value}}}").as_bytes());
     (0..RECORDS).try_for_each(|value| append(value).map(drop))?;
@@ -59,7 +54,14 @@ pub(crate) fn append_and_look(runtime: &Runtime, dir: &Path, clock: &Clock) -> R
     append(RECORDS)?;
     let began = clock.monotonic();
     let after = rows()?;
-    let took = clock.monotonic().saturating_sub(began);
+    let (took, chunks) =
+        (clock.monotonic().saturating_sub(began).as_secs_f64() * 1e3, counted(chunks, "chunk"));
     log.close()?;
-    Ok(Told { chunks, rows: [before, after], took })
+    if after != before + 1 {
+        return Err(format!("it had {before} rows, and {after} after one more").into());
+    }
+    Ok(format!(
+        "{chunks} sealed, {before} rows in the table; one more record is appended,\nand {took:.1} ms later the \
+         table has {after} rows\nDuckDB, Polars and others read such tables from `loghold serve --plan FILE --log DIR`"
+    ))
 }

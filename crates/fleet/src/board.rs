@@ -14,11 +14,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use chunk_store::{Created, Dated, Error, Place, Store};
+use host::locked;
 use serde::de::DeserializeOwned;
 
 use crate::documents::{Beat, Changes, Plan, Rule, Seat, Share, ShareName, Survey, Wishes, decode, encode};
@@ -288,7 +289,7 @@ impl Board {
         seats: &[&Seat],
         new: &BTreeMap<String, Share>,
     ) -> Result<Vec<Arc<Share>>, Error> {
-        let known = self.shares.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = locked(&self.shares).clone();
         let shares = side_by_side(seats, |seat| {
             let name = seat.share.as_ref().map(|share| share_name(&seat.name, share)).unwrap_or_default();
             let share = match (known.get(&name), new.get(&seat.name)) {
@@ -299,7 +300,7 @@ impl Board {
             Ok((name, share))
         })?;
         let named = shares.iter().filter(|(name, _)| !name.is_empty()).cloned();
-        *self.shares.lock().unwrap_or_else(PoisonError::into_inner) = named.collect();
+        *locked(&self.shares) = named.collect();
         Ok(shares.into_iter().map(|(_, share)| share).collect())
     }
 

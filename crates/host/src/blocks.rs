@@ -1,6 +1,9 @@
 //! `Blocks`: the bytes of one place in a file, in memory that a disk can read and write without a copy.
 
+use std::fmt::Debug;
 use std::io;
+use std::ops::DerefMut;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
 use memmap2::{Advice, MmapMut};
 
@@ -119,55 +122,42 @@ impl Blocks {
 /// Memory that begins at the boundary of a block, or of a large page if it fills one.
 #[derive(Debug)]
 struct Memory {
-    pages: Pages,
+    pages: Box<dyn Pages>,
     first: usize,
     room: usize,
 }
 
-#[derive(Debug)]
-enum Pages {
-    Small(Box<[u8]>),
-    Large(MmapMut),
-}
+/// Small pages from the heap, or a mapping of large ones.
+trait Pages: DerefMut<Target = [u8]> + Debug + Send + Sync + RefUnwindSafe + UnwindSafe {}
+impl Pages for Vec<u8> {}
+impl Pages for MmapMut {}
 
 impl Memory {
     fn new(room: usize) -> Memory {
         let large = if room < LARGE_PAGE_BYTES { None } else { large_pages(room) };
-        let pages =
-            large.unwrap_or_else(|| Pages::Small(vec![0; room.saturating_add(File::BLOCK_BYTES)].into()));
-        let (start, align) = match &pages {
-            Pages::Small(bytes) => (bytes.as_ptr(), File::BLOCK_BYTES),
-            Pages::Large(bytes) => (bytes.as_ptr(), LARGE_PAGE_BYTES),
-        };
+        let align = if large.is_some() { LARGE_PAGE_BYTES } else { File::BLOCK_BYTES };
+        let pages = large.unwrap_or_else(|| Box::new(vec![0; room.saturating_add(align)]));
         // If the boundary is not known, this costs only speed.
-        let first = start.align_offset(align) % align;
+        let first = pages.as_ptr().align_offset(align) % align;
         Memory { pages, first, room }
     }
 
     fn bytes(&self) -> &[u8] {
-        let all: &[u8] = match &self.pages {
-            Pages::Small(bytes) => bytes,
-            Pages::Large(bytes) => bytes,
-        };
-        all.get(self.first..self.first + self.room).unwrap_or_default()
+        self.pages.get(self.first..self.first + self.room).unwrap_or_default()
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
-        let all: &mut [u8] = match &mut self.pages {
-            Pages::Small(bytes) => bytes,
-            Pages::Large(bytes) => bytes,
-        };
-        all.get_mut(self.first..self.first + self.room).unwrap_or_default()
+        self.pages.get_mut(self.first..self.first + self.room).unwrap_or_default()
     }
 }
 
 /// Maps the memory and one large page more, for which the system gives no memory until it is used. Returns
 /// `None` if the mapping fails.
-fn large_pages(room: usize) -> Option<Pages> {
+fn large_pages(room: usize) -> Option<Box<dyn Pages>> {
     let pages = MmapMut::map_anon(room.checked_add(LARGE_PAGE_BYTES)?).ok()?;
     // A system without large pages gives small ones.
     pages.advise(Advice::HugePage).unwrap_or_default();
-    Some(Pages::Large(pages))
+    Some(Box::new(pages))
 }
 
 /// Returns how far into its block of the file a byte is.

@@ -418,6 +418,8 @@ const UNPUBLISHED_MAX: u32 = 1024;
 
 const UNPUBLISHED_PREFIX: &str = ".unpublished-";
 
+type Rename = fn(&Disk, &Path, &Path) -> io::Result<()>;
+
 /// Returns true if a file with this name was left by a crash during [`Disk::publish_file`], and was not
 /// published.
 ///
@@ -472,12 +474,27 @@ impl Disk {
         path: &Path,
         write: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
+        self.publish(path, write, Disk::replace)
+    }
+
+    /// Like [`Disk::publish_file`], but never replaces a file: of several writers of one name, all but one get
+    /// `AlreadyExists`.
+    pub fn publish_new(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.publish(path, |file| file.write_all_at(bytes, 0), Disk::claim)
+    }
+
+    fn publish(
+        &self,
+        path: &Path,
+        write: impl FnOnce(&File) -> io::Result<()>,
+        rename: Rename,
+    ) -> io::Result<()> {
         let path = inside(path)?;
         let (parent, _) = split(&path)?;
         let (unpublished, file) = self.create_unpublished(parent)?;
         let written = write(&file).and_then(|()| file.sync());
         drop(file);
-        if let Err(error) = written.and_then(|()| self.replace(&unpublished, &path)) {
+        if let Err(error) = written.and_then(|()| rename(self, &unpublished, &path)) {
             // The first error is the one to return. If the file cannot be removed, `is_unpublished`
             // recognises it later.
             drop(self.remove_file(&unpublished));
@@ -547,7 +564,8 @@ impl Disk {
                 made => return made.map(|file| (path, file)),
             }
         }
-        let cause = io::Error::new(io::ErrorKind::AlreadyExists, "too many unpublished files were left here");
+        // `AlreadyExists` would mean that the published file is there.
+        let cause = io::Error::other("too many unpublished files were left here");
         Err(failed("publish in", &self.root().join(parent), cause))
     }
 

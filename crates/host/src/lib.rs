@@ -6,6 +6,7 @@
 //! | [`Disk`], [`File`] | the handles that everybody holds; paths are relative to one root and no symbolic link is followed |
 //! | [`Blocks`] | bytes gathered for a file, as a device takes them without a copy |
 //! | [`DirLock`] | one owner of a directory at a time; a dead owner's lock needs no removal |
+//! | [`locked`] | a mutex that a panic of another thread does not make useless |
 //! | [`Map`], [`Watch`] | a file's bytes without a system call each; a wake-up when another process writes a file |
 //! | [`Sendable`], [`send_file`] | a file's bytes on their way to a socket, without a copy |
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
@@ -37,7 +38,7 @@ pub use limits::{
     RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
     spare_handles, sync_all_tells_failures,
 };
-pub use lock::{DirLock, LockError, Lost, name_of_owner};
+pub use lock::{DirLock, LockError, Lost, locked, name_of_owner};
 pub use scheduling::Scheduling;
 pub use sendfile::{Sendable, is_sendable, send_file};
 pub use watch::Watch;

@@ -5,11 +5,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::thread::Builder;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::system::uname;
+
+use crate::locked;
 
 /// How many handles a runtime of tokio needs when it starts, and some more.
 pub const RUNTIME_HANDLES: usize = 16;
@@ -62,8 +64,8 @@ pub fn expect_threads(count: usize) -> io::Result<()> {
     let gate = Mutex::new(());
     let started = std::thread::scope(|scope| {
         // The lock is held until all threads exist, so that none has ended by then.
-        let closed = gate.lock().unwrap_or_else(PoisonError::into_inner);
-        let wait = || drop(gate.lock().unwrap_or_else(PoisonError::into_inner));
+        let closed = locked(&gate);
+        let wait = || drop(locked(&gate));
         let start = |_| Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, wait);
         let started: io::Result<Vec<_>> = (0..count).map(start).collect();
         drop(closed);

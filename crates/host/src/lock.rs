@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fmt, io, process};
 
@@ -214,7 +214,7 @@ impl RootLock {
         if !leads_to(&self.root, &self.dir)? {
             return Err(Lost::Moved);
         }
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = locked(&self.file);
         let seen = self.seen()?;
         if seen.is_some() && seen == file.seen {
             return Ok(());
@@ -434,4 +434,10 @@ fn pid_scope() -> Option<String> {
     let mut bytes = [0; 64];
     let len = read(&boot, &mut bytes).ok()?;
     Some(format!("{namespace} {}", std::str::from_utf8(bytes.get(..len)?).ok()?.trim_end()))
+}
+
+/// Locks a mutex even if a thread has panicked while holding it. What it guards must be valid after each
+/// statement.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

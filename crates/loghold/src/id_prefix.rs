@@ -7,16 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::exit::{Exit, Failure, Outcome};
 
-/// All ids that a prefix can stand for.
-#[derive(Debug)]
-pub(crate) struct KnownIds(BTreeSet<ChunkId>);
-
-impl KnownIds {
-    pub(crate) fn new(ids: Vec<ChunkId>) -> KnownIds {
-        KnownIds(ids.into_iter().collect())
-    }
-}
-
 /// The first hex digits of a chunk id, at least four, in lower case and without `0x`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IdPrefix(String);
@@ -33,20 +23,18 @@ impl IdPrefix {
     }
 
     /// Returns the only chunk among `known` whose id begins with these digits.
-    pub(crate) fn resolve(&self, known: &KnownIds) -> Outcome<ChunkId> {
+    pub(crate) fn resolve(&self, known: &BTreeSet<ChunkId>) -> Outcome<ChunkId> {
         // The ids that begin with the prefix lie between the prefix filled up with `0` and the prefix filled
         // up with `f`.
-        let filled =
-            |digit: char| parse_hex_id(&format!("{}{}", self.0, digit.to_string().repeat(64 - self.0.len())));
-        let (least, most) = (filled('0').unwrap_or([0; 32]), filled('f').unwrap_or([0; 32]));
-        let mut found = known.0.range(least..=most);
+        let [least, most] = [format!("{:0<64}", self.0), format!("{:f<64}", self.0)]
+            .map(|digits| parse_hex_id(&digits).unwrap_or_default());
+        let mut found = known.range(least..=most);
         match (found.next(), found.next()) {
             (Some(&id), None) => Ok(id),
-            (Some(first), Some(second)) => Err(Failure::usage(format!(
-                "0x{} begins more than one chunk id",
-                self.0
-            ))
-            .hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second)))),
+            (Some(first), Some(second)) => {
+                let failure = Failure::usage(format!("0x{} begins more than one chunk id", self.0));
+                Err(failure.hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second))))
+            }
             _ => Err(Failure::new(Exit::NotFound, format!("there is no chunk 0x{} here", self.0))
                 .hint("`loghold chunk ls` shows the chunks that are here")),
         }
@@ -66,7 +54,7 @@ mod tests {
     fn a_prefix_names_a_chunk_only_when_it_names_one() {
         let mut near = [0xabu8; 32];
         near[5] = 1;
-        let known = KnownIds::new(vec![[0xcd; 32], [0xab; 32], near]);
+        let known = BTreeSet::from([[0xcd; 32], [0xab; 32], near]);
         let resolve = |text: &str| IdPrefix::parse(text).unwrap().resolve(&known);
         assert_eq!(resolve("0xcdcd"), Ok([0xcd; 32]));
         assert_eq!(resolve(&short_id(&near)), Ok(near));

@@ -10,10 +10,11 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::{AsyncBufReadExt, TryStreamExt};
+use host::locked;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::handshake;
@@ -74,7 +75,7 @@ impl Answer {
     pub(crate) fn say(&self, said: &Said) -> io::Result<()> {
         let mut line = serde_json::to_vec(said)?;
         line.push(b'\n');
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write_all(&line)
+        locked(&self.0).write_all(&line)
     }
 }
 
@@ -172,10 +173,7 @@ pub(crate) fn of_other_version(error: &serde_json::Error) -> Failure {
 pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     let disk = host::Disk::open(dir)?;
     for name in [SOCKET, EARLIER_SOCKET] {
-        match disk.remove_file(Path::new(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        host::if_there(disk.remove_file(Path::new(name)))?;
     }
     with_short_path(dir, |path| UnixListener::bind(path))
 }

@@ -7,7 +7,6 @@
 //! | [`Cluster`] | the servers and the stream, and the checks that records are safe there |
 //! | [`Relay`] | sends the records of a log to the stream, in order and each once |
 //! | [`Replica`] | keeps another log equal to the stream |
-//! | [`Notice`] | what they report while they run |
 //! | [`Error`] | why they ended |
 //!
 //! A program that appends only waits for its own disk, and never for an election. The relay is a consumer of
@@ -20,7 +19,7 @@ mod replica;
 mod sender;
 
 pub(crate) use cluster::Cluster;
-pub(crate) use error::{Error, Notice};
+pub(crate) use error::Error;
 pub(crate) use replica::Replica;
 pub(crate) use sender::Relay;
 

@@ -46,6 +46,15 @@ pub(crate) fn run_until_stopped(
     ended
 }
 
+/// Runs work that may block on a thread of the runtime. `who` names it if it panics.
+pub(crate) async fn in_thread<T: Send + 'static>(
+    who: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Outcome<T> {
+    let ended = |error| Failure::new(Exit::Error, format!("{who} has ended: {error}"));
+    tokio::task::spawn_blocking(work).await.map_err(ended)
+}
+
 /// Starts a thread that nobody waits for.
 pub(crate) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome<()> {
     let thread = thread::Builder::new().name(name.to_owned()).spawn(work);

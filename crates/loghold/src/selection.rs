@@ -131,13 +131,8 @@ pub(crate) fn made_up_name(purpose: &str) -> String {
 
 /// Returns the owner of a lease as text, without control characters, and cut to the allowed length.
 pub(crate) fn owner_text(text: &str) -> String {
-    let mut owner = String::new();
-    for c in text.chars().map(|c| if c.is_control() { ' ' } else { c }) {
-        if owner.len() + c.len_utf8() > LEASE_OWNER_BYTES_MAX {
-            break;
-        }
-        owner.push(c);
-    }
+    let mut owner = text.replace(char::is_control, " ");
+    owner.truncate(owner.floor_char_boundary(LEASE_OWNER_BYTES_MAX));
     owner
 }
 

@@ -3,7 +3,7 @@
 //! The code that waits for it can then end by itself, and keep what it has.
 
 use std::future::pending;
-use std::io::{self, IsTerminal};
+use std::io;
 
 use futures_util::future::select_all;
 use rustix::process::Signal as Kind;
@@ -49,6 +49,9 @@ impl Signals {
     }
 
     pub(crate) async fn received(&mut self) -> Kind {
+        if self.0.is_empty() {
+            return pending().await;
+        }
         let next = self.0.iter_mut().map(|(kind, signals)| {
             Box::pin(async {
                 signals.recv().await;
@@ -92,30 +95,6 @@ impl StopSignal {
         tokio::select! {
             kind = self.signals.received() => exit_of(kind),
             () = self.until.over() => Exit::Terminated,
-        }
-    }
-}
-
-/// The signals with which operators tell a service to read its files again. In a terminal, they mean that the
-/// terminal was closed, and end the program as usual.
-pub(crate) struct Hangups {
-    signals: Option<Signal>,
-}
-
-impl Hangups {
-    /// Needs a tokio runtime around it.
-    pub(crate) fn listen() -> Hangups {
-        let is_service = !io::stderr().is_terminal();
-        Hangups { signals: is_service.then(|| signal(SignalKind::hangup()).ok()).flatten() }
-    }
-
-    pub(crate) async fn next(&mut self) {
-        let heard = match &mut self.signals {
-            Some(signals) => signals.recv().await,
-            None => None,
-        };
-        if heard.is_none() {
-            pending::<()>().await;
         }
     }
 }

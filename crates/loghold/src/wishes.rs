@@ -3,13 +3,13 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use data_manager::Hold;
 use data_manager::assignment::Priority;
 use data_manager::descriptor::{Descriptor, INPUT_BYTES_MAX, parse_descriptors};
 use data_manager::status::ChunkState;
-use host::Disk;
+use host::{Disk, locked};
 
 use crate::input::read_if_there;
 
@@ -57,7 +57,7 @@ impl Wishes {
     }
 
     fn change(&self, change: impl FnOnce(&[Descriptor]) -> Vec<Descriptor>) -> io::Result<()> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = locked(&self.turn);
         let before = self.read()?;
         let after = change(&before);
         if after == before {

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use host::{Clock, DirLock, Disk, LockError};
+use host::{Clock, DirLock, Disk, LockError, locked};
 use object_store::ObjectMeta;
 use object_store::path::Path as ObjectPath;
 
@@ -239,7 +239,7 @@ impl Cache {
 
 impl Shared {
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.entries)
     }
 
     fn find_or_make(&self, identity: &Identity, name: &str) -> io::Result<Entry> {
@@ -370,16 +370,12 @@ impl Buffers {
         len: usize,
         fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
     ) -> Result<Bytes, E> {
-        let mut buffer = self.lock().pop().unwrap_or_default();
+        let mut buffer = locked(&self.free).pop().unwrap_or_default();
         if buffer.len() < len {
             buffer.resize(len, 0);
         }
         fill(buffer.get_mut(..len).unwrap_or_default())?;
         Ok(Bytes::from_owner(Lent { buffer, len, home: self.clone() }))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -391,7 +387,7 @@ impl AsRef<[u8]> for Lent {
 
 impl Drop for Lent {
     fn drop(&mut self) {
-        let mut free = self.home.lock();
+        let mut free = locked(&self.home.free);
         if free.len() < FREE_MAX {
             free.push(std::mem::take(&mut self.buffer));
         }
@@ -487,8 +483,8 @@ mod buffers_tests {
         };
         let part = fill(7).slice(1..3);
         assert_eq!(fill(8), vec![8; 4]);
-        assert_eq!((part.as_ref(), buffers.lock().len()), ([7, 7].as_slice(), 1));
+        assert_eq!((part.as_ref(), locked(&buffers.free).len()), ([7, 7].as_slice(), 1));
         drop(part);
-        assert_eq!(buffers.lock().len(), 2);
+        assert_eq!(locked(&buffers.free).len(), 2);
     }
 }

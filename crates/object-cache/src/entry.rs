@@ -7,10 +7,10 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use bytes::Bytes;
-use host::{Disk, File};
+use host::{Disk, File, locked};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -119,19 +119,8 @@ impl Map {
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
         let (is_gone, held, fetches, moved, noted_s, turn, verified, map) = Default::default();
-        Entry {
-            name: identity.name(),
-            identity,
-            file,
-            is_gone,
-            held,
-            fetches,
-            moved,
-            noted_s,
-            turn,
-            verified,
-            map,
-        }
+        let name = identity.name();
+        Entry { identity, name, file, is_gone, held, fetches, moved, noted_s, turn, verified, map }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -209,11 +198,8 @@ impl Entry {
         let blocks = cast(range.start / BLOCK_BYTES)..cast(range.end.div_ceil(BLOCK_BYTES));
         let end = range.end.min(self.verified.end_in(&self.file, blocks) as u64 * BLOCK_BYTES);
         let (data_at, range) = (self.data_at(), Some(range.start..end).filter(|range| !range.is_empty())?);
-        let part = self.map.part(
-            &self.file,
-            data_at + self.identity.size,
-            data_at + range.start..data_at + range.end,
-        );
+        let in_file = data_at + range.start..data_at + range.end;
+        let part = self.map.part(&self.file, data_at + self.identity.size, in_file);
         // The device may return other bytes than memory had, also for the blocks that the system reads ahead.
         part.inspect_err(|_| self.verified.clear()).ok()?
     }
@@ -234,7 +220,7 @@ impl Entry {
         let first = at / BLOCK_BYTES;
         let blocks: Vec<&[u8]> = bytes.chunks(cast(BLOCK_BYTES)).collect();
         let sums: Vec<u64> = blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | IS_HERE).collect();
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = locked(&self.turn);
         let known = self.sums(File::read_exact_at, first..first + blocks.len() as u64)?;
         let new = blocks.iter().zip(&known).filter(|(_, sum)| **sum & IS_HERE == 0);
         let new_bytes = new.map(|(block, _)| block.len() as u64).sum();
@@ -264,17 +250,13 @@ impl Entry {
     /// Announces that these bytes are being fetched.
     pub(crate) fn begin_fetch(self: &Arc<Self>, range: Range<u64>) -> Fetch {
         let range = Arc::new(range);
-        self.fetches().push(Arc::clone(&range));
+        locked(&self.fetches).push(Arc::clone(&range));
         Fetch { range, entry: Arc::clone(self) }
     }
 
     /// Returns true if the byte at this offset is being fetched.
     pub(crate) fn is_coming(&self, at: u64) -> bool {
-        self.fetches().iter().any(|range| range.contains(&at))
-    }
-
-    fn fetches(&self) -> MutexGuard<'_, Vec<Arc<Range<u64>>>> {
-        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.fetches).iter().any(|range| range.contains(&at))
     }
 
     pub(crate) fn last_use(&self) -> io::Result<Use> {
@@ -346,7 +328,7 @@ impl Fetch {
     /// more.
     pub(crate) fn note(&self, is_kept: bool) {
         if !is_kept {
-            self.entry.fetches().retain(|range| !Arc::ptr_eq(range, &self.range));
+            locked(&self.entry.fetches).retain(|range| !Arc::ptr_eq(range, &self.range));
         }
         self.entry.moved.notify_waiters();
     }

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use chrono::DateTime;
-use host::{Disk, File};
+use host::{Disk, File, locked};
 use object_store::ObjectMeta;
 use object_store::path::Path as ObjectPath;
 use serde::{Deserialize, Serialize};
@@ -88,10 +88,7 @@ impl Journal {
             |noted: &Noted| known.insert((noted.store.clone(), noted.key.clone(), noted.etag.clone()));
         let mut noted: Vec<Noted> = noted.into_iter().rev().filter(is_of_use).filter(is_last).collect();
         noted.reverse();
-        match disk.remove_file(Path::new(NAME)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        host::if_there(disk.remove_file(Path::new(NAME)))?;
         let journal = Journal { file: disk.create_file(Path::new(NAME))?, end: Mutex::new(0) };
         for noted in &noted {
             journal.note(noted);
@@ -102,7 +99,7 @@ impl Journal {
     pub(crate) fn note(&self, noted: &Noted) {
         let Ok(mut line) = serde_json::to_vec(noted) else { return };
         line.push(b'\n');
-        let mut end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut end = locked(&self.end);
         // Nearly all entries are out of date.
         if *end >= BYTES_MAX && self.file.set_len(0).is_ok() {
             *end = 0;

@@ -6,14 +6,14 @@ use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use buckets::{FromMemory, Outage, Reader};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use host::spare_handles;
+use host::{locked, spare_handles};
 use object_store::path::Path;
 use object_store::{
     Attributes, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload,
@@ -141,7 +141,7 @@ impl CachedStore {
     }
 
     fn versions(&self) -> MutexGuard<'_, Versions> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.versions)
     }
 
     fn record(&self, meta: ObjectMeta, asked: Duration) -> Arc<Version> {
@@ -152,7 +152,7 @@ impl CachedStore {
     async fn turn(&self, location: &Path) -> OwnedMutexGuard<()> {
         const TURNS_MAX: usize = 1_000;
         let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut turns = locked(&self.turns);
             if turns.len() >= TURNS_MAX {
                 turns.retain(|_, turn| turn.strong_count() > 0);
             }

@@ -3,9 +3,9 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use host::File;
+use host::{File, locked};
 
 /// Cloning is cheap, and all clones change together. It is kept while its entry is closed.
 #[derive(Clone, Debug, Default)]
@@ -28,13 +28,13 @@ impl Verified {
 
     /// Notes blocks that were read after a call of [`Verified::end_in`].
     pub(crate) fn add(&self, blocks: Range<usize>) {
-        let is_verified = &mut self.lock().is_verified;
+        let is_verified = &mut locked(&self.0).is_verified;
         is_verified.resize(is_verified.len().max(blocks.end), false);
         is_verified.get_mut(blocks).unwrap_or_default().fill(true);
     }
 
     pub(crate) fn clear(&self) {
-        self.lock().is_verified.clear();
+        locked(&self.0).is_verified.clear();
     }
 
     /// Writes bytes that belong to no block. All blocks stay verified.
@@ -47,15 +47,11 @@ impl Verified {
 
     /// Returns the blocks. None is verified if the file has changed since the last call.
     fn of(&self, file: &File) -> MutexGuard<'_, Blocks> {
-        let mut known = self.lock();
+        let mut known = locked(&self.0);
         let changed = file.changed_ns();
         if changed.is_none() || changed != known.changed {
             *known = Blocks { changed, is_verified: Vec::new() };
         }
         known
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Blocks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

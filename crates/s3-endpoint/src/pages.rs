@@ -4,14 +4,14 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use buckets::{FromMemory, Outage};
 use futures_util::TryStreamExt;
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::BoxStream;
-use host::{Clock, Disk};
+use host::{Clock, Disk, locked};
 use object_store::{Error, ObjectStore};
 
 use crate::listing::{self, Line};
@@ -146,7 +146,7 @@ impl Pages {
             Some(Kept { page: page.to_owned(), told: self.clock.wall().checked_sub(age)? })
         });
         let newest = theirs.chain(kept).max_by_key(|kept| kept.told)?;
-        lock(&self.kept).insert(name, newest.clone());
+        locked(&self.kept).insert(name, newest.clone());
         Some(newest).filter(counts)
     }
 
@@ -168,19 +168,19 @@ impl Pages {
 
     fn remembered(&self, kept: Kept) -> (String, Option<FromMemory>) {
         self.outage.count_from_memory();
-        lock(&self.versions).extend(listing::versions(&kept.page));
+        locked(&self.versions).extend(listing::versions(&kept.page));
         let age = Some(self.age(&kept));
         (kept.page, Some(FromMemory { age }))
     }
 
     /// Returns the version that an object has in the lists that were answered from memory.
     pub(crate) fn version(&self, key: &str) -> Option<String> {
-        lock(&self.versions).get(key).cloned()
+        locked(&self.versions).get(key).cloned()
     }
 
     /// Notes that a reader asks for a list. Returns true if this list has to be kept recent from now on.
     pub(crate) fn begins_use(&self, list: &List) -> bool {
-        let mut in_use = lock(&self.in_use);
+        let mut in_use = locked(&self.in_use);
         let is_new = !in_use.contains_key(list);
         let is_kept_recent = !is_new || self.others.is_some() && in_use.len() < IN_USE_MAX;
         if is_kept_recent {
@@ -192,7 +192,7 @@ impl Pages {
     /// Waits until a list has to be read again. Returns false if readers no longer ask for it.
     pub(crate) async fn is_still_in_use(&self, list: &List) -> bool {
         tokio::time::sleep(READ_EVERY).await;
-        let mut in_use = lock(&self.in_use);
+        let mut in_use = locked(&self.in_use);
         let is_still = in_use.get_mut(list).is_some_and(|reads| {
             *reads += 1;
             *reads <= READS_MAX
@@ -212,15 +212,15 @@ impl Pages {
     }
 
     fn kept(&self, name: &str) -> Option<Kept> {
-        let kept = lock(&self.kept).get(name).cloned();
+        let kept = locked(&self.kept).get(name).cloned();
         kept.or_else(|| self.read(name))
     }
 
     fn keep(&self, name: String, page: &str) {
         let now = self.clock.wall();
         // The store shows the versions itself again.
-        lock(&self.versions).clear();
-        let mut kept = lock(&self.kept);
+        locked(&self.versions).clear();
+        let mut kept = locked(&self.kept);
         let before = kept.get_mut(&name).filter(|kept| kept.page == page);
         if let Some(before) = before {
             before.told = now;
@@ -236,14 +236,14 @@ impl Pages {
 
     /// Returns the lines after the previous page, if they were read with it.
     pub(crate) fn take_rest(&self, list: &List) -> Option<Rest> {
-        let (at, rest) = lock(&self.rests).remove(&place(list, &list.after))?;
+        let (at, rest) = locked(&self.rests).remove(&place(list, &list.after))?;
         (self.clock.monotonic().saturating_sub(at) < NEXT_PAGE_MAX).then_some(rest)
     }
 
     /// Keeps the lines that follow a page. `last` is the last key of that page.
     pub(crate) fn keep_rest(&self, of: &List, last: &str, rest: Rest) {
         let now = self.clock.monotonic();
-        let mut rests = lock(&self.rests);
+        let mut rests = locked(&self.rests);
         rests.retain(|_, (at, _)| now.saturating_sub(*at) < NEXT_PAGE_MAX);
         if rests.len() < LISTS_MAX {
             rests.insert(place(of, last), (now, rest));
@@ -305,10 +305,6 @@ fn sum_of(text: &str) -> String {
     hex::encode(digest.as_ref().get(..16).unwrap_or_default())
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use object_store::memory::InMemory;
@@ -331,7 +327,7 @@ mod tests {
             let outage = Arc::new(Outage::default().reached_by(Arc::clone(&silent)));
             let pages = Pages::new(outage, None, others);
             let told = pages.clock.wall().checked_sub(age).unwrap();
-            lock(&pages.kept).insert(file_name(&List::default()), Kept { page: "a page".to_owned(), told });
+            locked(&pages.kept).insert(file_name(&List::default()), Kept { page: "a page".to_owned(), told });
             let began = tokio::time::Instant::now();
             let answer = pages.ask(&silent, &List::default(), std::future::pending()).await;
             assert_eq!((began.elapsed().as_secs(), answer.is_ok()), (takes, is_shown), "{age:?}: {answer:?}");
@@ -343,7 +339,7 @@ mod tests {
         let pages = Pages::new(Arc::default(), None, None);
         let (name, age) = (file_name(&List::default()), Duration::from_millis(119_900));
         let told = pages.clock.wall().checked_sub(age).unwrap();
-        lock(&pages.kept).insert(name.clone(), Kept { page: "a page".to_owned(), told });
+        locked(&pages.kept).insert(name.clone(), Kept { page: "a page".to_owned(), told });
         let passed_on = pages.shared(&name).unwrap();
         assert!(decoded(&passed_on).unwrap().0 > age, "{passed_on}");
     }

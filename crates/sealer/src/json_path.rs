@@ -44,28 +44,24 @@ fn beginnings(path: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn find<'a, 'b>(value: &'a Json<'b>, path: &str) -> Option<&'a Json<'b>> {
-    if !path.as_bytes().contains(&b'.')
-        && let Json::Map(map) = value
-    {
-        return map.iter().rev().find(|(key, _)| is_same(key, path)).map(|(_, value)| value);
+    if !path.bytes().any(|byte| byte == b'.') {
+        return child(value, path);
     }
-    for (part, rest) in beginnings(path) {
-        let found = match value {
-            // If a key occurs twice, the last one counts.
-            Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, part)).map(|(_, value)| value),
-            Json::Fields(keys, values) => place_of(keys, part, &mut 0).and_then(|place| values.get(place)),
-            Json::List(list) => part.parse::<usize>().ok().and_then(|index| list.get(index)),
-            _ => return None,
-        };
-        let found = found.and_then(|found| match rest.strip_prefix('.') {
-            Some(rest) => find(found, rest),
-            None => Some(found),
-        });
-        if found.is_some() {
-            return found;
-        }
+    beginnings(path).find_map(|(part, rest)| match rest.strip_prefix('.') {
+        Some(rest) => find(child(value, part)?, rest),
+        None => child(value, part),
+    })
+}
+
+/// Returns the value that has this key or index.
+fn child<'a, 'b>(value: &'a Json<'b>, part: &str) -> Option<&'a Json<'b>> {
+    match value {
+        // If a key occurs twice, the last one counts.
+        Json::Map(map) => map.iter().rev().find(|(key, _)| is_same(key, part)).map(|(_, value)| value),
+        Json::Fields(keys, values) => values.get(place_of(keys, part, &mut 0)?),
+        Json::List(list) => list.get(part.parse::<usize>().ok()?),
+        _ => None,
     }
-    None
 }
 
 /// Compares the first letters first. Keys of equal length mostly differ there, which saves nine tenths of the

@@ -52,6 +52,7 @@
 
 mod async_sealer;
 mod avro;
+mod cells;
 mod column;
 mod column_ranges;
 mod compact;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::fmt;
 use std::future::ready;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,7 +15,7 @@ use chunk_store::object_store::{
 };
 use chunk_store::{Error, Manifest, Store};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use host::Clock;
+use host::{Clock, locked};
 use rtrans::{Place, Reader};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
@@ -135,7 +135,7 @@ impl LiveStore {
     ) -> object_store::Result<T> {
         let shared = Arc::clone(&self.shared);
         let look = move || {
-            let mut state = shared.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = locked(&shared.state);
             shared.refresh(&mut state)?;
             show(&mut state)
         };

@@ -5,16 +5,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use arrow_array::RecordBatch;
-use arrow_array::builder::{
-    ArrayBuilder, BinaryBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Float64Builder,
-    Int64Builder, LargeBinaryBuilder, ListBuilder, StringBuilder, TimestampMicrosecondBuilder,
-    TimestampMillisecondBuilder, TimestampNanosecondBuilder, UInt32Builder, UInt64Builder, make_builder,
-};
+use arrow_array::{RecordBatch, make_array};
 use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use chunk_store::{Error, FileKind};
 use rtrans::RecordRef;
 
+use crate::cells::Cells;
 use crate::column::{Column, TypeSet, timestamp};
 use crate::json_path::Keys;
 use crate::plan::{BLOCK_NUMBER, Columns, Plan, REJECTED, TRANSID, Table};
@@ -168,7 +164,7 @@ struct Filling<'a> {
     kind: FileKind,
     types: TypeSet,
     schema: SchemaRef,
-    columns: Vec<Box<dyn ArrayBuilder>>,
+    columns: Vec<Cells>,
     /// For each column with values from payloads, the index of its key in the documents.
     keys: Vec<Option<usize>>,
     rows: usize,
@@ -181,7 +177,7 @@ impl<'a> Filling<'a> {
         let id_type = if types == TypeSet::First { DataType::UInt64 } else { DataType::Int64 };
         let ids = [BLOCK_NUMBER, TRANSID].map(|name| Field::new(name, id_type.clone(), false));
         let schema = Schema::new(ids.into_iter().chain(fields).collect::<Vec<_>>());
-        let columns = schema.fields().iter().map(|field| make_builder(field.data_type(), 0)).collect();
+        let columns = schema.fields().iter().map(|_| Cells::default()).collect();
         let schema = Arc::new(schema);
         Filling { file, kind, types, schema, columns, keys: Vec::new(), rows: 0, bytes: 0 }
     }
@@ -197,25 +193,28 @@ impl<'a> Filling<'a> {
             Cell::Bytes(Cow::Borrowed(row.record.bytes)),
             reason.map_or(Cell::Null, |reason| Cell::Text(Cow::Borrowed(reason))),
         ];
-        self.append(row, &cells);
+        self.columns.iter_mut().zip(&cells).for_each(|(column, cell)| column.push(cell));
+        self.count(row);
     }
 
     /// Adds all values of a record, or none if one does not fit.
     fn push(&mut self, columns: &[Column], row: Row<'_>) -> Result<(), String> {
         let document = row.document.as_ref().map_err(String::clone)?;
-        let mut cells = Vec::with_capacity(2 + columns.len());
-        cells.extend(row.ids());
-        for (column, key) in columns.iter().zip(&self.keys) {
-            column.fill(cells.push_mut(Cell::Null), document, *key, self.types)?;
+        let (ids, others) = self.columns.split_at_mut(2);
+        for (done, ((column, key), cells)) in columns.iter().zip(&self.keys).zip(&mut *others).enumerate() {
+            let mut cell = Cell::Null;
+            if let Err(reason) = column.fill(&mut cell, document, *key, self.types) {
+                others.iter_mut().take(done).for_each(|cells| cells.truncate(self.rows));
+                return Err(reason);
+            }
+            cells.push(&cell);
         }
-        self.append(row, &cells);
+        ids.iter_mut().zip(&row.ids()).for_each(|(column, cell)| column.push(cell));
+        self.count(row);
         Ok(())
     }
 
-    fn append(&mut self, row: Row<'_>, cells: &[Cell<'_>]) {
-        for ((column, field), cell) in self.columns.iter_mut().zip(self.schema.fields()).zip(cells) {
-            append(column.as_mut(), field.data_type(), cell);
-        }
+    fn count(&mut self, row: Row<'_>) {
         self.rows += 1;
         self.bytes += row.record.bytes.len();
     }
@@ -223,8 +222,10 @@ impl<'a> Filling<'a> {
     /// Takes the rows out of the table.
     fn take(&mut self) -> Result<Filled, Error> {
         (self.rows, self.bytes) = (0, 0);
-        let columns = self.columns.iter_mut().map(ArrayBuilder::finish).collect();
-        let batch = RecordBatch::try_new(SchemaRef::clone(&self.schema), columns);
+        let columns = self.columns.iter_mut().zip(self.schema.fields());
+        let columns: Result<_, _> =
+            columns.map(|(cells, field)| cells.take(field.data_type()).map(make_array)).collect();
+        let batch = columns.and_then(|columns| RecordBatch::try_new(SchemaRef::clone(&self.schema), columns));
         // All columns have the same length, so this does not fail.
         let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
         Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(unmade)? })
@@ -233,52 +234,4 @@ impl<'a> Filling<'a> {
 
 fn micros(time: SystemTime) -> Option<i128> {
     i128::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
-}
-
-/// Returns the value of a cell of this kind, and `None` for null. `Column::fill` makes no other kind.
-macro_rules! only {
-    ($kind:path, $cell:expr) => {
-        if let $kind(value) = $cell { Some(value) } else { None }
-    };
-}
-
-/// Returns the number in a cell, which fits its column; `None` for null.
-fn whole<T: TryFrom<i128>>(cell: &Cell<'_>) -> Option<T> {
-    only!(Cell::Whole, cell).and_then(|value| T::try_from(*value).ok())
-}
-
-/// Returns a column as the builder that `make_builder` returns for its type.
-fn to<B: ArrayBuilder>(column: &mut dyn ArrayBuilder) -> &mut B {
-    column.as_any_mut().downcast_mut().expect("each type has one builder")
-}
-
-/// Adds a cell to a column of this type.
-fn append(column: &mut dyn ArrayBuilder, of: &DataType, cell: &Cell<'_>) {
-    match of {
-        DataType::Boolean => to::<BooleanBuilder>(column).append_option(only!(Cell::Bool, cell).copied()),
-        DataType::Int64 => to::<Int64Builder>(column).append_option(whole(cell)),
-        DataType::UInt32 => to::<UInt32Builder>(column).append_option(whole(cell)),
-        DataType::UInt64 => to::<UInt64Builder>(column).append_option(whole(cell)),
-        DataType::Float64 => to::<Float64Builder>(column).append_option(only!(Cell::F64, cell).copied()),
-        DataType::Binary => to::<BinaryBuilder>(column).append_option(only!(Cell::Bytes, cell)),
-        DataType::LargeBinary => to::<LargeBinaryBuilder>(column).append_option(only!(Cell::Bytes, cell)),
-        DataType::Decimal128(..) => to::<Decimal128Builder>(column).append_option(whole(cell)),
-        DataType::Date32 => to::<Date32Builder>(column).append_option(whole(cell)),
-        DataType::Timestamp(TimeUnit::Millisecond, _) => {
-            to::<TimestampMillisecondBuilder>(column).append_option(whole(cell));
-        }
-        DataType::Timestamp(TimeUnit::Microsecond, _) => {
-            to::<TimestampMicrosecondBuilder>(column).append_option(whole(cell));
-        }
-        DataType::Timestamp(..) => to::<TimestampNanosecondBuilder>(column).append_option(whole(cell)),
-        DataType::List(field) => {
-            let column = to::<ListBuilder<Box<dyn ArrayBuilder>>>(column);
-            let list = only!(Cell::List, cell);
-            for item in list.into_iter().flatten() {
-                append(column.values().as_mut(), field.data_type(), item);
-            }
-            column.append(list.is_some());
-        }
-        _ => to::<StringBuilder>(column).append_option(only!(Cell::Text, cell)),
-    }
 }

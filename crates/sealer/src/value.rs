@@ -147,8 +147,9 @@ pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
 }
 
 /// Returns the number if it is whole.
+#[inline]
 pub(crate) fn whole(value: &Json<'_>) -> Option<i128> {
-    units(value, 0)
+    if let Json::Whole(number) = value { Some(*number) } else { units(value, 0) }
 }
 
 fn float(value: &Json<'_>) -> Option<f64> {

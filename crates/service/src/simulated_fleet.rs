@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -13,8 +13,8 @@ use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchRespon
 use data_manager::options::Options;
 use data_manager::{Hold, Parts};
 use fleet::{Beat, Board, Holders, Patience, Planner, Ranges, Rule, Wish};
-use host::Clock;
 use host::sim::ManualClock;
+use host::{Clock, locked};
 
 use crate::fleet_worker::{FleetWorker, Membership};
 
@@ -204,7 +204,7 @@ struct Memory {
 impl Memory {
     fn ask(&self) -> MutexGuard<'_, BTreeMap<String, (Bytes, SystemTime)>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.objects)
     }
 }
 

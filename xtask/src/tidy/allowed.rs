@@ -215,8 +215,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/loghold/src/commands/fleet/join.rs",
-        kinds: &[Spawns, Clocks],
-        reason: "the store is asked on a thread of the runtime's, now and then: nobody tells of a new plan",
+        kinds: &[Clocks],
+        reason: "the store does not report a new plan, so it is asked at intervals",
     },
     Allowed {
         file: "crates/loghold/src/commands/serve/neighbours.rs",
@@ -240,8 +240,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/loghold/src/commands/fleet/planning.rs",
-        kinds: &[Spawns, Clocks],
-        reason: "the store is asked on a thread of the runtime's, now and then: nobody tells of a new sign of life",
+        kinds: &[Clocks],
+        reason: "the store does not report a new sign of life, so it is asked at intervals",
     },
     Allowed {
         file: "crates/loghold/src/commands/chunk/verify.rs",
@@ -295,23 +295,23 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "waits as long as a source asks before the next try of a listing",
     },
     Allowed {
-        file: "crates/origin/src/connection.rs",
+        file: "tools/origin/src/connection.rs",
         kinds: &[Clocks],
         reason: "a server: connections end by their time",
     },
     Allowed {
-        file: "crates/origin/src/link.rs",
+        file: "tools/origin/src/link.rs",
         kinds: &[Locks],
         reason: "the modelled link, shared by its connections",
     },
     Allowed {
-        file: "crates/origin/src/origin.rs",
+        file: "tools/origin/src/origin.rs",
         kinds: &[Spawns, Clocks],
         reason: "a server: a task per connection, and a pause when the machine refuses more",
     },
-    Allowed { file: "crates/origin/src/player.rs", kinds: &[Clocks], reason: "stalls on request" },
+    Allowed { file: "tools/origin/src/player.rs", kinds: &[Clocks], reason: "stalls on request" },
     Allowed {
-        file: "crates/origin/src/state.rs",
+        file: "tools/origin/src/state.rs",
         kinds: &[Locks, Clocks],
         reason: "what connections share, and the moment of the start",
     },
@@ -584,11 +584,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/loghold/src/owner.rs",
         kinds: &[Files, Locks, Spawns],
         reason: "a directory's handle, to name a socket in it; the lines of an answer, which several parts say; what speaks HTTP",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/with.rs",
-        kinds: &[Spawns],
-        reason: "asks for the data directory beside the signals that are listened for",
     },
     Allowed {
         file: "crates/loghold/src/wishes.rs",

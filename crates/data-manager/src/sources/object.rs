@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use buckets::{Access, Reason, Settings, Trust};
 use futures_util::TryStreamExt;
 use host::Clock;
@@ -217,21 +216,9 @@ impl HttpConnector for Judging {
     }
 }
 
+#[async_trait]
 impl HttpService for Judge {
-    fn call<'a, 'b>(
-        &'a self,
-        request: HttpRequest,
-    ) -> Pin<Box<dyn Future<Output = std::result::Result<HttpResponse, HttpError>> + Send + 'b>>
-    where
-        'a: 'b,
-        Self: 'b,
-    {
-        Box::pin(self.answer(request))
-    }
-}
-
-impl Judge {
-    async fn answer(&self, mut request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
         let Some(taker) = request.extensions_mut().remove::<Taker>() else {
             return self.pass_on(request).await.map_err(wrapped);
         };
@@ -240,7 +227,9 @@ impl Judge {
         let _caller_is_gone = taker.sender.try_send(fetched);
         Err(wrapped(SourceError::transient("the answer was taken out")))
     }
+}
 
+impl Judge {
     async fn send(&self, mut request: HttpRequest) -> SourceResult<Response> {
         if !self.is_http_allowed && request.uri().scheme_str() != Some("https") {
             let what = "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";

@@ -1,10 +1,11 @@
 //! `ManualClock`: a clock whose time passes only when a test says so. The monotonic time only goes forward,
 //! but the time of day can be set to any value.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use crate::clock::{Clock, TimeSource};
+use crate::locked;
 
 /// A clock that is moved by hand. Cloning is cheap, and all clones show the same time.
 #[derive(Clone, Debug)]
@@ -31,33 +32,29 @@ impl ManualClock {
 
     /// Lets time pass. The time of day moves too.
     pub fn advance(&self, by: Duration) {
-        let mut times = self.times();
+        let mut times = locked(&self.times);
         times.monotonic += by;
         times.wall = times.wall.checked_add(by).unwrap_or(times.wall);
     }
 
     /// Lets time pass until the monotonic time is `monotonic`. An earlier time changes nothing.
     pub fn set(&self, monotonic: Duration) {
-        let by = monotonic.saturating_sub(self.times().monotonic);
+        let by = monotonic.saturating_sub(locked(&self.times).monotonic);
         self.advance(by);
     }
 
     /// Sets only the time of day, as an operator or a time server does.
     pub fn set_wall(&self, wall: SystemTime) {
-        self.times().wall = wall;
-    }
-
-    fn times(&self) -> MutexGuard<'_, Times> {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.times).wall = wall;
     }
 }
 
 impl TimeSource for ManualClock {
     fn monotonic(&self) -> Duration {
-        self.times().monotonic
+        locked(&self.times).monotonic
     }
 
     fn wall(&self) -> SystemTime {
-        self.times().wall
+        locked(&self.times).wall
     }
 }

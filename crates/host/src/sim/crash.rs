@@ -18,10 +18,10 @@ impl State {
     pub(super) fn crash(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         let survives = if self.random.chance_in_four(2) {
-            self.trace.event("crash: a prefix of the names survives".to_owned());
+            self.trace.line("crash: a prefix of the names survives");
             prefix(&pending, &mut self.random)
         } else {
-            self.trace.event("crash: any of the names survive".to_owned());
+            self.trace.line("crash: any of the names survive");
             any(&pending, &mut self.random)
         };
         let named = self.keep_names(&pending, &survives);
@@ -45,7 +45,7 @@ impl State {
 
     /// Ends only the program. What it wrote is still on its way to the disk.
     pub(super) fn kill(&mut self) {
-        self.trace.event("kill".to_owned());
+        self.trace.line("kill");
         for file in self.files.values_mut() {
             file.handles = 0;
         }
@@ -179,7 +179,7 @@ impl State {
     /// digit off the number. Returns true if the outcome is possible: a change of a name cannot survive without
     /// those that it needs, and nothing is left of a file that has no name.
     pub(super) fn crash_as(&mut self, number: u64) -> bool {
-        self.trace.event(format!("crash: outcome {number}"));
+        self.trace.line(format_args!("crash: outcome {number}"));
         let mut rest = number;
         let mut next_digit = |base: usize| {
             let digit = rest % base as u64;

@@ -1,13 +1,9 @@
 //! What happens to the calls of a simulated disk: which of them fail, and how, and the record of them all.
 
-use std::collections::VecDeque;
-use std::path::PathBuf;
-use std::{fmt, io};
+use std::fmt::{Arguments, Display, Write};
+use std::io;
 
 use rustix::io::Errno;
-
-use crate::disk::Open;
-use crate::sim::names::FileId;
 
 /// How a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,74 +83,28 @@ impl Faults {
     }
 }
 
-/// How many lines are kept. The end of a run is what explains a failure.
-const LINES_MAX: usize = 4096;
+/// How many bytes of a trace are kept at least. The end of a run is what explains a failure.
+const TRACE_BYTES: usize = 256 << 10;
 
-/// One call of a disk or a file.
-#[derive(Clone, Debug)]
-pub(super) enum Call {
-    Disk(&'static str),
-    Path(&'static str, PathBuf),
-    Open(Open, PathBuf),
-    Rename(PathBuf, PathBuf),
-    File(&'static str, FileId),
-    Resize(&'static str, FileId, u64),
-    Bytes { verb: &'static str, file: FileId, offset: u64, count: usize },
-}
-
-#[derive(Clone, Debug)]
-enum Line {
-    Call { number: u64, call: Call, error: Option<String> },
-    Event(String),
-}
-
+/// The last calls and crashes, a line each. They are one text, so that a disk is forked quickly.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Trace {
-    lines: VecDeque<Line>,
+    pub(super) text: String,
 }
 
 impl Trace {
-    pub(super) fn call<T>(&mut self, number: u64, call: Call, done: &io::Result<T>) {
-        let error = done.as_ref().err().map(ToString::to_string);
-        self.push(Line::Call { number, call, error });
-    }
-
-    pub(super) fn event(&mut self, what: String) {
-        self.push(Line::Event(what));
-    }
-
-    pub(super) fn lines(&self) -> Vec<String> {
-        self.lines.iter().map(ToString::to_string).collect()
-    }
-
-    fn push(&mut self, line: Line) {
-        if self.lines.len() >= LINES_MAX {
-            self.lines.pop_front();
-        }
-        self.lines.push_back(line);
-    }
-}
-
-impl fmt::Display for Line {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Line::Call { number, call, error: None } => write!(f, "{number} {call}"),
-            Line::Call { number, call, error: Some(error) } => write!(f, "{number} {call}: {error}"),
-            Line::Event(what) => f.write_str(what),
+    pub(super) fn call<T>(&mut self, number: u64, call: Arguments<'_>, done: &io::Result<T>) {
+        match done {
+            Ok(_) => self.line(format_args!("{number} {call}")),
+            Err(error) => self.line(format_args!("{number} {call}: {error}")),
         }
     }
-}
 
-impl fmt::Display for Call {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Call::Disk(verb) => f.write_str(verb),
-            Call::Path(verb, path) => write!(f, "{verb} {}", path.display()),
-            Call::Open(how, path) => write!(f, "open {how:?} {}", path.display()),
-            Call::Rename(from, to) => write!(f, "rename {} {}", from.display(), to.display()),
-            Call::File(verb, file) => write!(f, "{verb} {}", file.0),
-            Call::Resize(verb, file, len) => write!(f, "{verb} {} {len}", file.0),
-            Call::Bytes { verb, file, offset, count } => write!(f, "{verb} {} +{offset} {count}", file.0),
+    pub(super) fn line(&mut self, what: impl Display) {
+        if self.text.len() > 2 * TRACE_BYTES {
+            let end = self.text.match_indices('\n').find(|(end, _)| *end >= TRACE_BYTES);
+            self.text.drain(..end.map_or(0, |(end, _)| end + 1));
         }
+        writeln!(self.text, "{what}").unwrap_or_default();
     }
 }

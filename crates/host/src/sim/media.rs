@@ -2,6 +2,7 @@
 //! Handles from before a crash are refused.
 
 use std::ffi::OsString;
+use std::fmt::Arguments as Call;
 use std::path::Path;
 use std::sync::Arc;
 use std::{io, process};
@@ -15,7 +16,7 @@ use crate::media::{Content, Media, Onto};
 use crate::real::Mapped;
 use crate::sim::SimDisk;
 use crate::sim::content::PAGE_BYTES;
-use crate::sim::fault::{Call, Verdict};
+use crate::sim::fault::Verdict;
 use crate::sim::names::FileId;
 use crate::sim::state::{State, Sync};
 use crate::watch::Events;
@@ -31,7 +32,7 @@ pub(super) struct SimMedia {
 }
 
 impl SimMedia {
-    fn call<T>(&self, what: Call, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn call<T>(&self, what: Call<'_>, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.sim.state();
         self.check(&state)?;
         let done = match state.faults.admit(false) {
@@ -44,7 +45,11 @@ impl SimMedia {
     }
 
     /// Makes a sync. The body also runs for one that fails, to mark what it should have written as written.
-    fn sync_call(&self, what: Call, body: impl FnOnce(&mut State, Sync) -> io::Result<()>) -> io::Result<()> {
+    fn sync_call(
+        &self,
+        what: Call<'_>,
+        body: impl FnOnce(&mut State, Sync) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut state = self.sim.state_for_sync();
         self.check(&state)?;
         let done = match state.faults.admit(true) {
@@ -68,25 +73,25 @@ impl SimMedia {
 
 impl Media for SimMedia {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Path("create_dir", path.to_path_buf()), |state| state.create_dir(path))
+        self.call(format_args!("create_dir {}", path.display()), |state| state.create_dir(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        self.call(Call::Path("list", path.to_path_buf()), |state| {
+        self.call(format_args!("list {}", path.display()), |state| {
             state.reach(path)?;
             state.list(path)
         })
     }
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
-        self.call(Call::Path("stat", path.to_path_buf()), |state| {
+        self.call(format_args!("stat {}", path.display()), |state| {
             state.reach(path)?;
             state.stat(path)
         })
     }
 
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>> {
-        self.call(Call::Path("measure", path.to_path_buf()), |state| {
+        self.call(format_args!("measure {}", path.display()), |state| {
             state.reach(path)?;
             let entries = state.list(path)?.into_iter();
             entries.map(|entry| Ok((entry.name.clone(), state.stat(&path.join(entry.name))?))).collect()
@@ -94,7 +99,7 @@ impl Media for SimMedia {
     }
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>> {
-        let id = self.call(Call::Open(how, path.to_path_buf()), |state| {
+        let id = self.call(format_args!("open {how:?} {}", path.display()), |state| {
             if how == Open::Read {
                 state.reach(path)?;
             }
@@ -107,20 +112,20 @@ impl Media for SimMedia {
     }
 
     fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
-        let what = Call::Rename(from.to_path_buf(), to.to_path_buf());
+        let what = format_args!("rename {} {}", from.display(), to.display());
         self.call(what, |state| state.rename(from, to, onto))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Path("remove_file", path.to_path_buf()), |state| state.remove_file(path))
+        self.call(format_args!("remove_file {}", path.display()), |state| state.remove_file(path))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Path("remove_dir", path.to_path_buf()), |state| state.remove_dir(path))
+        self.call(format_args!("remove_dir {}", path.display()), |state| state.remove_dir(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.sync_call(Call::Path("sync_dir", path.to_path_buf()), |state, end| state.sync_dir(path, end))
+        self.sync_call(format_args!("sync_dir {}", path.display()), |state, end| state.sync_dir(path, end))
     }
 
     fn keeps_names(&self) -> io::Result<bool> {
@@ -128,14 +133,14 @@ impl Media for SimMedia {
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.sync_call(Call::Disk("sync_all"), |state, end| {
+        self.sync_call(format_args!("sync_all"), |state, end| {
             state.sync_all(end);
             Ok(())
         })
     }
 
     fn space(&self) -> io::Result<Space> {
-        self.call(Call::Disk("space"), |state| Ok(state.space()))
+        self.call(format_args!("space"), |state| Ok(state.space()))
     }
 
     fn file_system(&self) -> io::Result<&'static str> {
@@ -147,7 +152,7 @@ impl Media for SimMedia {
     }
 
     fn watch(&self, path: &Path) -> io::Result<Events> {
-        self.call(Call::Path("watch", path.to_path_buf()), |state| state.stat(path).map(|_| ()))?;
+        self.call(format_args!("watch {}", path.display()), |state| state.stat(path).map(|_| ()))?;
         Ok(Events::Simulated)
     }
 
@@ -156,7 +161,7 @@ impl Media for SimMedia {
     }
 
     fn lock(&self, path: &Path) -> Result<DirLock, LockError> {
-        let what = Call::Path("lock", path.to_path_buf());
+        let what = format_args!("lock {}", path.display());
         let taken = self.call(what, |state| {
             let id = match state.open(path, Open::Edit) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => state.open(path, Open::Create)?,
@@ -185,7 +190,12 @@ struct SimFile {
 
 impl SimFile {
     /// Makes a call that changes the file, up to the byte `end`.
-    fn edit(&self, what: Call, end: u64, body: impl FnOnce(&mut State) -> io::Result<()>) -> io::Result<()> {
+    fn edit(
+        &self,
+        what: Call<'_>,
+        end: u64,
+        body: impl FnOnce(&mut State) -> io::Result<()>,
+    ) -> io::Result<()> {
         self.media.call(what, |state| {
             if !self.is_writable {
                 return Err(Errno::BADF.into());
@@ -204,7 +214,8 @@ impl Content for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let what = Call::Bytes { verb: "read", file: self.id, offset, count: buffer.len() };
+        let count = buffer.len();
+        let what = format_args!("read {} +{offset} {count}", self.id.0);
         self.media.call(what, |state| Ok(state.file(self.id)?.live.read(buffer, offset)))
     }
 
@@ -214,7 +225,7 @@ impl Content for SimFile {
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let end = offset.saturating_add(bytes.len() as u64);
-        self.edit(Call::Bytes { verb: "write", file: self.id, offset, count: bytes.len() }, end, |state| {
+        self.edit(format_args!("write {} +{offset} {}", self.id.0, bytes.len()), end, |state| {
             if bytes.is_empty() {
                 return Ok(());
             }
@@ -230,7 +241,7 @@ impl Content for SimFile {
 
     fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let end = offset.saturating_add(bytes.len() as u64);
-        self.edit(Call::Bytes { verb: "rewrite", file: self.id, offset, count: bytes.len() }, end, |state| {
+        self.edit(format_args!("rewrite {} +{offset} {}", self.id.0, bytes.len()), end, |state| {
             // A disk gives out whole blocks, so the rest of a block that is in use takes no more space.
             if end > state.file(self.id)?.allocated.next_multiple_of(PAGE_BYTES) {
                 state.allocate(self.id, end)?;
@@ -241,11 +252,11 @@ impl Content for SimFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.media.call(Call::File("len", self.id), |state| Ok(state.file(self.id)?.live.len()))
+        self.media.call(format_args!("len {}", self.id.0), |state| Ok(state.file(self.id)?.live.len()))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.edit(Call::Resize("set_len", self.id, len), len, |state| {
+        self.edit(format_args!("set_len {} {len}", self.id.0), len, |state| {
             let file = state.file(self.id)?;
             file.allocated = file.allocated.min(len);
             file.set_len(len);
@@ -254,7 +265,7 @@ impl Content for SimFile {
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
-        self.edit(Call::Resize("preallocate", self.id, len), len, |state| {
+        self.edit(format_args!("preallocate {} {len}", self.id.0), len, |state| {
             state.allocate(self.id, len)?;
             let file = state.file(self.id)?;
             if file.live.len() < len {
@@ -268,7 +279,7 @@ impl Content for SimFile {
     fn overwrite_in_place(&self) {}
 
     fn sync(&self) -> io::Result<()> {
-        self.media.sync_call(Call::File("sync", self.id), |state, end| {
+        self.media.sync_call(format_args!("sync {}", self.id.0), |state, end| {
             state.file(self.id)?.sync(end);
             Ok(())
         })
@@ -276,11 +287,11 @@ impl Content for SimFile {
 
     /// Nothing can begin early here, because a crash leaves any part of what was not synced in any case.
     fn begin_sync(&self) -> io::Result<()> {
-        self.media.call(Call::File("begin_sync", self.id), |_| Ok(()))
+        self.media.call(format_args!("begin_sync {}", self.id.0), |_| Ok(()))
     }
 
     fn evict(&self) -> io::Result<()> {
-        self.media.call(Call::File("evict", self.id), |_| Ok(()))
+        self.media.call(format_args!("evict {}", self.id.0), |_| Ok(()))
     }
 
     fn names(&self) -> io::Result<u64> {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use crate::disk::{Disk, Kind, failed, inside};
+use crate::locked;
 
 pub use clock::ManualClock;
 use fault::Plan;
@@ -203,7 +204,7 @@ impl SimDisk {
 
     /// Returns the last calls and crashes, oldest first, one line each. Read them when a test fails.
     pub fn trace(&self) -> Vec<String> {
-        self.state().trace.lines()
+        self.state().trace.text.lines().map(str::to_owned).collect()
     }
 
     fn with(state: State) -> SimDisk {
@@ -211,7 +212,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.state)
     }
 
     /// Locks the state as soon as syncs need not wait.

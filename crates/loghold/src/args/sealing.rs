@@ -95,20 +95,26 @@ pub(crate) struct SealArguments {
     pub(crate) why: bool,
 }
 
+// With these, a command reads the records after the last chunk too. A doc comment would replace its help.
+#[derive(Debug, Args)]
+pub(crate) struct UnsealedArguments {
+    /// The plan of the dataset, or - for stdin
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) plan: Option<PathBuf>,
+    #[arg(help = LOG_HELP, long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), requires = "plan")]
+    pub(crate) log: Option<PathBuf>,
+}
+
+const LOG_HELP: &str =
+    "The directory of the log, for records that are not sealed yet [env: LOGHOLD_LOG, with --plan]";
+
 #[derive(Debug, Args)]
 pub(crate) struct ReadLineArguments {
     /// The store, unless --plan names it, and the blocks
     #[arg(value_names = ["URL", "RANGE"], num_args = 0..=2)]
     pub(crate) words: Vec<String>,
-    /// The plan of the dataset, or - for stdin
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub(crate) plan: Option<PathBuf>,
-    /// The directory of the log, for records after those in the chunks
-    #[arg(
-        help = "The directory of the log, for records that are not sealed yet [env: LOGHOLD_LOG, with --plan]"
-    )]
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), requires = "plan")]
-    pub(crate) log: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) unsealed: UnsealedArguments,
     /// Continue with new records
     #[arg(long, requires = "plan")]
     pub(crate) follow: bool,
@@ -124,15 +130,8 @@ pub(crate) struct FindArguments {
     /// The store, unless --plan names it, and the block
     #[arg(value_names = ["URL", "BLOCK"], num_args = 0..=2)]
     pub(crate) words: Vec<String>,
-    /// The plan of the dataset, or - for stdin
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub(crate) plan: Option<PathBuf>,
-    /// The directory of the log, for records after those in the chunks
-    #[arg(
-        help = "The directory of the log, for records that are not sealed yet [env: LOGHOLD_LOG, with --plan]"
-    )]
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), requires = "plan")]
-    pub(crate) log: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) unsealed: UnsealedArguments,
 }
 
 #[derive(Debug, Subcommand)]

@@ -14,7 +14,6 @@ use host::Clock;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::args::lease::{
@@ -27,7 +26,7 @@ use crate::commands::with::file_list::FileList;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::{LastProblem, Notes};
 use crate::operation::{Operation, Rows, Work};
-use crate::runtime::runtime;
+use crate::runtime::{in_thread, runtime};
 use crate::selection::{FileReport, made_up_name, owner_text};
 use crate::settings::Settings;
 use crate::stop_signal::{Signals, exit_of};
@@ -118,14 +117,13 @@ where
     let deadline = clock.monotonic().saturating_add(time);
     loop {
         let (context, operation) = (context.clone(), operation.clone());
-        let asked = spawn_blocking(move || {
+        let asked = in_thread("a thread", move || {
             let access = context.access(open)?;
             let report = access.ask(&operation);
             access.close();
             report
         });
-        let ended = |error| Err(Failure::new(Exit::Error, format!("a thread has ended: {error}")));
-        match asked.await.unwrap_or_else(ended) {
+        match asked.await? {
             Err(failure) if failure.exit == Exit::Locked && clock.monotonic() < deadline => {
                 if let Ok(signal) = timeout(ASK_PAUSE, signal()).await {
                     return Err(Failure::new(exit_of(signal), "stopped before the command was run"));

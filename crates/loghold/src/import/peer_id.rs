@@ -5,10 +5,6 @@
 /// The bytes before the 32 bytes of the key. They begin an identity multihash of 36 bytes, which holds an
 /// ed25519 public key.
 const PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
-const ALPHABET: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
-
-/// The number of letters in each id.
-const LETTERS: usize = 52;
 
 /// The id of a worker in an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,44 +13,16 @@ pub(crate) struct PeerId(pub(crate) [u8; 38]);
 impl PeerId {
     /// Parses `12D3KooW...`.
     pub(crate) fn parse(text: &str) -> Result<PeerId, String> {
-        let digits = text.bytes().map(|letter| ALPHABET.iter().position(|known| *known == letter));
-        let digits: Option<Vec<usize>> = digits.collect();
-        let id = digits.filter(|digits| digits.len() == LETTERS).and_then(|digits| {
-            // The first letter is a `1`, which stands for the first byte: a zero.
-            let bytes = [0].into_iter().chain(converted(digits, 58, 256)).map(u8::try_from);
-            let bytes: [u8; 38] = bytes.collect::<Result<Vec<_>, _>>().ok()?.try_into().ok()?;
-            bytes.starts_with(&PREFIX).then_some(PeerId(bytes))
-        });
-        id.ok_or_else(|| {
-            "a worker's id is a peer id in base58, such as 12D3KooW... (52 characters)".to_string()
-        })
+        let mut bytes = [0; 38];
+        let is_id = bs58::decode(text).onto(&mut bytes[..]) == Ok(bytes.len()) && bytes.starts_with(&PREFIX);
+        let wanted = "a worker's id is a peer id in base58, such as 12D3KooW... (52 characters)";
+        is_id.then_some(PeerId(bytes)).ok_or_else(|| wanted.to_owned())
     }
 
     /// Returns the text that [`PeerId::parse`] reads.
     pub(crate) fn text(&self) -> String {
-        let digits = converted(self.0.map(usize::from), 256, 58);
-        let letters = digits.into_iter().filter_map(|digit| ALPHABET.get(digit));
-        [b'1'].iter().chain(letters).map(|letter| char::from(*letter)).collect()
+        bs58::encode(self.0).into_string()
     }
-}
-
-/// Returns the digits of a number in another base, without leading zeros.
-fn converted(digits: impl IntoIterator<Item = usize>, from: usize, to: usize) -> Vec<usize> {
-    // The lowest digit comes first.
-    let mut number: Vec<usize> = Vec::new();
-    for mut carry in digits {
-        for digit in &mut number {
-            carry += *digit * from;
-            *digit = carry % to;
-            carry /= to;
-        }
-        while carry > 0 {
-            number.push(carry % to);
-            carry /= to;
-        }
-    }
-    number.reverse();
-    number
 }
 
 #[cfg(test)]

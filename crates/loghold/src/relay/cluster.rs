@@ -16,7 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::relay::error::{Error, Notice};
+use crate::notes::Notes;
+use crate::relay::error::Error;
 
 /// Earlier servers can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];
@@ -54,19 +55,17 @@ pub(crate) struct Cluster {
     pub(crate) credentials: Option<PathBuf>,
     /// PEM files of certificate authorities to trust, in addition to those of the system.
     pub(crate) ca_files: Vec<PathBuf>,
+    pub(crate) notes: Notes,
 }
 
 impl Cluster {
-    /// Returns a stream on three servers, at the usual address on this machine.
-    pub(crate) fn new(stream: &str) -> Cluster {
-        Cluster {
-            servers: vec!["nats://127.0.0.1:4222".to_owned()],
-            stream: stream.to_owned(),
-            replicas: 3,
-            monitors: Vec::new(),
-            credentials: None,
-            ca_files: Vec::new(),
-        }
+    pub(crate) fn say_connected(&self, last: u64) {
+        let end = if last == 0 { "is empty".to_owned() } else { format!("ends with record {last}") };
+        self.notes.say(&format!("connected; the stream {end}"));
+    }
+
+    pub(crate) fn say_it_waits(&self, why: &str) {
+        self.notes.say(&format!("waits, and tries again: {why}"));
     }
 
     /// Returns the subject for the messages of a timeline. The stream accepts one timeline at a time, so
@@ -145,7 +144,7 @@ impl Cluster {
     }
 
     /// Connects, and refuses servers that could lose an acknowledged record.
-    pub(crate) async fn connect(&self, tell: &mut dyn FnMut(Notice)) -> Result<Context, Error> {
+    pub(crate) async fn connect(&self) -> Result<Context, Error> {
         let mut options =
             ConnectOptions::new().name("loghold").ping_interval(PING_EVERY).reconnect_delay_callback(
                 |tries| Duration::from_millis(20 * u64::try_from(tries).unwrap_or(12).clamp(1, 12)),
@@ -193,10 +192,10 @@ impl Cluster {
             return Err(passing(why));
         }
         for why in unseen {
-            tell(Notice::Unseen(why));
+            self.notes.say(&format!("{why}: it is not known whether this server syncs before it answers"));
         }
         if self.monitors.is_empty() {
-            tell(Notice::NotLooked);
+            self.notes.say("it is not known whether the servers sync before they answer: name their monitoring addresses with --monitor");
         }
         let context = jetstream::ContextBuilder::new()
             .timeout(ANSWER_MAX)

@@ -1,7 +1,6 @@
 //! `Replica`: a log that is kept equal to a stream.
 
 use std::convert::Infallible;
-use std::path::Path;
 use std::time::Duration;
 
 use async_nats::jetstream::Message;
@@ -9,10 +8,10 @@ use async_nats::jetstream::consumer::DeliverPolicy;
 use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::jetstream::stream::Stream;
 use futures_util::StreamExt;
-use rtrans::{Batch, Likeness, Log, Options, Place, TransId, TypeNo};
+use rtrans::{Batch, Likeness, Log, Place, TransId, TypeNo};
 
 use crate::relay::cluster::{Cluster, TAKEN_OVER, passing};
-use crate::relay::error::{Error, Notice};
+use crate::relay::error::Error;
 use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
 /// The highest number of records that are appended with one sync.
@@ -24,27 +23,20 @@ const SILENCE: Duration = Duration::from_secs(3);
 /// Keeps a log equal to a stream. No other program may write to this log.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    log: Log,
-    cluster: Cluster,
+    /// Opened with [`Log::open_follower`].
+    pub(crate) log: Log,
+    pub(crate) cluster: Cluster,
 }
 
 impl Replica {
-    /// Opens the log, and continues where it ends. Creates it if it does not exist.
-    ///
-    /// # Errors
-    /// Those of [`Log::open`].
-    pub(crate) fn open(log: impl AsRef<Path>, options: Options, cluster: Cluster) -> Result<Replica, Error> {
-        Ok(Replica { log: Log::open_follower(log, options)?, cluster })
-    }
-
     /// Appends the records of the stream, and then each new one. Only ends with an error.
     ///
     /// # Errors
     /// Those that are not temporary.
-    pub(crate) async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
         loop {
             // The stream has no last record, so this only returns errors.
-            self.receive_up_to(u64::MAX, tell).await?;
+            self.receive_up_to(u64::MAX).await?;
         }
     }
 
@@ -54,38 +46,37 @@ impl Replica {
     ///
     /// # Errors
     /// Those that are not temporary. The call can be repeated.
-    pub(crate) async fn take_over(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<u64, Error> {
+    pub(crate) async fn take_over(&mut self) -> Result<u64, Error> {
         let timeline = self.log.new_timeline()?;
         let mark = || Some((TAKEN_OVER, timeline.to_string()));
         let last = loop {
-            let begun =
-                async { self.cluster.begin(&self.cluster.connect(tell).await?, timeline, mark()).await };
+            let begun = async { self.cluster.begin(&self.cluster.connect().await?, timeline, mark()).await };
             match begun.await {
-                Err(Error::Passing(why)) => tell(Notice::Waits(why)),
+                Err(Error::Passing(why)) => self.cluster.say_it_waits(&why),
                 ended => break ended?,
             }
             tokio::time::sleep(PAUSE_MAX / 10).await;
         };
-        self.receive_up_to(last, tell).await?;
+        self.receive_up_to(last).await?;
         self.log.append_batch(&Batch::new().timeline(timeline))?;
         self.log.take_back()?;
         Ok(last)
     }
 
-    async fn receive_up_to(&mut self, end: u64, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<(), Error> {
+    async fn receive_up_to(&mut self, end: u64) -> Result<(), Error> {
         let mut pause = PAUSE_MIN;
         loop {
             let before = self.log.last();
-            let Err(error) = self.receive(end, tell).await else { return Ok(()) };
+            let Err(error) = self.receive(end).await else { return Ok(()) };
             let Error::Passing(why) = error else { return Err(error) };
-            tell(Notice::Waits(why));
+            self.cluster.say_it_waits(&why);
             pause = if self.log.last() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn receive(&mut self, end: u64, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<(), Error> {
-        let context = self.cluster.connect(tell).await?;
+    async fn receive(&mut self, end: u64) -> Result<(), Error> {
+        let context = self.cluster.connect().await?;
         let stream = self.cluster.stream(&context, None).await?;
         let state = stream.get_info().await.map_err(passing)?.state;
         let mut last = self.log.last().map_or(0, TransId::get);
@@ -105,7 +96,7 @@ impl Replica {
             ..OrderedConfig::default()
         };
         let consumer = stream.create_consumer(config).await.map_err(passing)?;
-        tell(Notice::Connected { last: state.last_sequence });
+        self.cluster.say_connected(state.last_sequence);
         // The timeline of the last record. The next record is on the same one, or names it.
         let mut timeline = TransId::new(last).map_or(0, |last| self.log.reader().place(last).timeline());
         if last >= end {

@@ -15,7 +15,7 @@ use rtrans::{Consumer, Likeness, Place, Reader, Record, TransId};
 use tokio::sync::mpsc;
 
 use crate::relay::cluster::{Cluster, TAKEN_OVER, WINDOW, passing};
-use crate::relay::error::{Error, Notice};
+use crate::relay::error::Error;
 use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
 /// How many records are read ahead, and how long to wait for the next one before checking whether anybody
@@ -49,7 +49,7 @@ impl Relay {
     ///
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
-    pub(crate) fn open(log: impl AsRef<Path>, consumer: &str, cluster: Cluster) -> Result<Relay, Error> {
+    pub(crate) fn open(log: &Path, consumer: &str, cluster: Cluster) -> Result<Relay, rtrans::Error> {
         let log = Reader::open(log)?;
         let mut consumer = log.consumer(consumer)?;
         if consumer.position().is_none() {
@@ -64,29 +64,29 @@ impl Relay {
     ///
     /// # Errors
     /// Those that are not temporary.
-    pub(crate) async fn run(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
         let mut pause = PAUSE_MIN;
         loop {
             let before = self.consumer.position();
-            let Err(error) = self.send(tell).await;
+            let Err(error) = self.send().await;
             let Error::Passing(why) = error else { return Err(error) };
-            tell(Notice::Waits(why));
+            self.cluster.say_it_waits(&why);
             pause = if self.consumer.position() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
     }
 
     /// Continues after the last record of the stream, until something fails.
-    async fn send(&mut self, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<Infallible, Error> {
+    async fn send(&mut self) -> Result<Infallible, Error> {
         let context = match &self.context {
             Some(context) => context.clone(),
-            None => self.context.insert(self.cluster.connect(tell).await?).clone(),
+            None => self.context.insert(self.cluster.connect().await?).clone(),
         };
         self.log.refresh()?;
         let first = self.log.place(self.log.first().unwrap_or(TransId::FIRST));
         let stream = self.cluster.stream(&context, Some(first)).await?;
-        let End { last, mut timeline, mut taken_by } = self.end_of(&stream, tell).await?;
-        tell(Notice::Connected { last });
+        let End { last, mut timeline, mut taken_by } = self.end_of(&stream).await?;
+        self.cluster.say_connected(last);
         let mut records = follow(&self.log, last + 1);
         let mut acks = FuturesOrdered::new();
         let mut commits = tokio::time::interval(COMMIT_EVERY);
@@ -131,7 +131,7 @@ impl Relay {
     }
 
     /// Returns the end of the stream, after checking that its last record is ours.
-    async fn end_of(&mut self, stream: &Stream, tell: &mut (dyn FnMut(Notice) + Send)) -> Result<End, Error> {
+    async fn end_of(&mut self, stream: &Stream) -> Result<End, Error> {
         let info = stream.get_info().await.map_err(passing)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
@@ -167,7 +167,10 @@ impl Relay {
             return Err(Error::Gone { first: last + 1, last: first - 1 });
         }
         if last < self.acked {
-            tell(Notice::SentAgain { first: last + 1, last: self.acked });
+            let what = format!("the servers have lost records {} to {}", last + 1, self.acked);
+            self.cluster
+                .notes
+                .say(&format!("{what}, which they had acknowledged: they are sent again from this log"));
         }
         if let (Some(id), Some(there)) = (TransId::new(last).filter(|id| id.get() >= first), there) {
             let type_no = message::read(last, Some(&there.headers), &there.payload);

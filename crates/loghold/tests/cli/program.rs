@@ -1,13 +1,15 @@
 //! Runs the program in a directory of its own, with an origin that it can download from.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use assert_cmd::Command;
 use host::Disk;
 use origin::{Content, Origin, Site};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -76,47 +78,48 @@ impl Program {
     }
 
     pub(crate) fn run_with(&self, arguments: &[&str], stdin: &str) -> Run {
-        self.finish(Command::new(env!("CARGO_BIN_EXE_loghold")).args(arguments).write_stdin(stdin))
+        finish(&mut self.command(arguments), stdin)
     }
 
     /// Runs the program with a log that an environment variable names.
     pub(crate) fn run_in(&self, arguments: &[&str], log: Option<&str>) -> Run {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_loghold"));
-        self.finish(command.args(arguments).envs(log.map(|log| ("LOGHOLD_LOG", log))))
+        finish(self.command(arguments).envs(log.map(|log| ("LOGHOLD_LOG", log))), "")
     }
 
     /// Runs the program in this time zone, in the form of `TZ`.
     pub(crate) fn run_in_zone(&self, arguments: &[&str], zone: &str) -> Run {
-        self.finish(Command::new(env!("CARGO_BIN_EXE_loghold")).args(arguments).env("TZ", zone))
-    }
-
-    fn finish(&self, command: &mut Command) -> Run {
-        let output = command
-            .current_dir(self.dir.path())
-            .env_remove("NO_COLOR")
-            .env("LOGHOLD_DATA_DIR", self.path("data"))
-            .timeout(RUN_TIME_MAX)
-            .output()
-            .unwrap();
-        Run {
-            code: output.status.code().unwrap_or(-1),
-            stdout: String::from_utf8(output.stdout).unwrap(),
-            stderr: String::from_utf8(output.stderr).unwrap(),
-        }
+        finish(self.command(arguments).env("TZ", zone), "")
     }
 
     /// Starts a run in the background.
     pub(crate) fn start(&self, arguments: &[&str]) -> Child {
-        std::process::Command::new(env!("CARGO_BIN_EXE_loghold"))
-            .args(arguments)
-            .current_dir(self.dir.path())
-            .env("LOGHOLD_DATA_DIR", self.path("data"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap()
+        self.command(arguments).stdin(Stdio::null()).spawn().unwrap()
     }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_loghold"));
+        command.args(arguments).current_dir(self.dir.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.env_remove("NO_COLOR").env("LOGHOLD_DATA_DIR", self.path("data"));
+        command
+    }
+}
+
+/// Runs a command with this input, and kills it if it hangs.
+fn finish(command: &mut Command, input: &str) -> Run {
+    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+    let (mut stdin, process) = (child.stdin.take().unwrap(), Pid::from_child(&child));
+    let (running, over) = sync_channel::<()>(0);
+    std::thread::scope(|scope| {
+        // The program need not read all of it.
+        scope.spawn(move || drop(stdin.write_all(input.as_bytes())));
+        scope.spawn(move || {
+            if over.recv_timeout(RUN_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
+                kill_process(process, Signal::KILL).unwrap();
+            }
+        });
+        let _running = running;
+        ended(child)
+    })
 }
 
 /// Waits for a run in the background.
@@ -132,7 +135,7 @@ pub(crate) fn ended(child: Child) -> Run {
 /// Sends a signal by name, such as `INT`.
 pub(crate) fn send_signal(child: &Child, signal: &str) {
     let command = format!("kill -{signal} {}", child.id());
-    assert!(std::process::Command::new("sh").args(["-c", &command]).status().unwrap().success());
+    assert!(Command::new("sh").args(["-c", &command]).status().unwrap().success());
 }
 
 pub(crate) fn read(path: &Path) -> Vec<u8> {

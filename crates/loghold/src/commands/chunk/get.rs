@@ -118,19 +118,13 @@ fn read_descriptors(arguments: &GetArguments) -> Outcome<Vec<Descriptor>> {
         let read =
             parse_descriptors(&text).map_err(|problem| Failure::usage(format!("{shown}: {problem}")))?;
         for descriptor in read {
-            match places.get(&descriptor.id).and_then(|&at: &usize| all.get(at)) {
-                Some(earlier) if *earlier == descriptor => {}
-                Some(_) => {
-                    let id = hex_id(&descriptor.id);
-                    return Err(Failure::usage(format!(
-                        "{shown}: id {id} was given before with other content"
-                    )));
-                }
-                None => {
-                    places.insert(descriptor.id, all.len());
-                    all.push(descriptor);
-                }
+            let id = descriptor.id;
+            let earlier = all.get(*places.entry(id).or_insert(all.len()));
+            if earlier.is_some_and(|earlier| *earlier != descriptor) {
+                let id = hex_id(&id);
+                return Err(Failure::usage(format!("{shown}: id {id} was given before with other content")));
             }
+            all.extend(earlier.is_none().then_some(descriptor));
         }
     }
     if all.is_empty() {

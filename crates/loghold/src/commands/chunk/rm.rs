@@ -15,7 +15,6 @@ use crate::block_range::show_block_range;
 use crate::commands::chunk::absent::dataset_is_absent;
 use crate::commands::chunk::report::ChunkReport;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::id_prefix::KnownIds;
 use crate::notes::Notes;
 use crate::operation::{Operation, Rows, Work};
 use crate::path_report::PathReport;
@@ -43,7 +42,7 @@ impl Operation for RemoveArguments {
 fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Vec<ChunkStatus>> {
     let mut statuses = hold.statuses();
     let Some(dataset) = &arguments.dataset else {
-        let known = KnownIds::new(statuses.iter().map(|status| status.id).collect());
+        let known = statuses.iter().map(|status| status.id).collect();
         let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&known));
         let ids = ids.collect::<Outcome<HashSet<ChunkId>>>()?;
         statuses.retain(|status| ids.contains(&status.id));

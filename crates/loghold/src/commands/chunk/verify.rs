@@ -17,7 +17,6 @@ use crate::args::VerifyArguments;
 use crate::commands::chunk::{Context, look_through, say_what_is_away};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::fetched::{End, fetch};
-use crate::id_prefix::KnownIds;
 use crate::notes::Notes;
 use crate::operation::{Operation, Rows, Work};
 use crate::output::print_rows;
@@ -63,7 +62,7 @@ impl Operation for VerifyArguments {
         if hold.list_chunks().is_empty() {
             look_through(work);
         }
-        let known = KnownIds::new(hold.list_chunks());
+        let known = hold.list_chunks().into_iter().collect();
         let chunks =
             self.ids.iter().map(|prefix| prefix.resolve(&known)).collect::<Outcome<Vec<ChunkId>>>()?;
         let what = Verify { chunks, bytes_per_second_max: self.rate, ..Verify::default() };

@@ -11,7 +11,7 @@ use crate::commands::chunk::Context;
 use crate::commands::chunk::absent::block_is_absent;
 use crate::commands::chunk::report::ChunkReport;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::id_prefix::{IdPrefix, KnownIds};
+use crate::id_prefix::IdPrefix;
 use crate::operation::{Operation, Rows, Work};
 use crate::output::{plain, print_lines};
 use data_manager::dataset::Dataset;
@@ -64,7 +64,7 @@ impl Subject {
 }
 
 pub(crate) fn chunk_of(hold: &Hold, prefix: &IdPrefix) -> Outcome<ChunkStatus> {
-    let known = KnownIds::new(hold.statuses().iter().map(|status| status.id).collect());
+    let known = hold.statuses().iter().map(|status| status.id).collect();
     let status = hold.status(prefix.resolve(&known)?);
     status.ok_or_else(|| Failure::new(Exit::NotFound, "the chunk has just gone"))
 }

@@ -13,11 +13,11 @@ use crate::commands::chunk::get::is_in_bucket;
 use crate::commands::fleet::outlook::{CODES, Withdrawal, publish};
 use crate::commands::fleet::store_of;
 use crate::commands::status::report::troubles_of;
-use crate::exit::{Exit, Failure, Outcome};
+use crate::exit::{Exit, Outcome};
 use crate::notes::{LastProblem, Notes};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::Stream;
-use crate::runtime::{run_until_stopped, runtime};
+use crate::runtime::{in_thread, run_until_stopped, runtime};
 use crate::settings::Settings;
 
 pub(super) fn run(arguments: &JoinArguments, settings: &Settings) -> Outcome<Exit> {
@@ -71,14 +71,8 @@ async fn take_turns(
     loop {
         let pause = worker.pause();
         let on = hold.clone();
-        let turn = tokio::task::spawn_blocking(move || {
-            let turn = worker.turn(conditions(&on));
-            (worker, turn)
-        });
-        let (back, turn) = turn
-            .await
-            .map_err(|error| Failure::new(Exit::Error, format!("the worker has ended: {error}")))?;
-        worker = back;
+        let turn;
+        (turn, worker) = in_thread("the worker", move || (worker.turn(conditions(&on)), worker)).await?;
         publish((worker.outlook().cloned(), worker.newest_plan().cloned()));
         match turn {
             Ok(progress) => {

@@ -1,9 +1,10 @@
 //! What the worker of this process knows of its fleet, for the status and the metrics.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fleet::{Outlook, Plan};
+use host::locked;
 use quantity::show_duration;
 
 use crate::commands::status::trouble::Trouble;
@@ -19,7 +20,7 @@ static HERE: Mutex<Known> = Mutex::new((None, None));
 
 /// Publishes what the worker of this process knows.
 pub(super) fn publish(known: Known) {
-    *HERE.lock().unwrap_or_else(PoisonError::into_inner) = known;
+    *locked(&HERE) = known;
 }
 
 /// Withdraws what the worker knows when it ends.
@@ -33,12 +34,12 @@ impl Drop for Withdrawal {
 
 /// Returns what the worker of this process knows of its fleet.
 pub(crate) fn here() -> Option<Outlook> {
-    HERE.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+    locked(&HERE).0.clone()
 }
 
 /// Returns the newest plan that the worker of this process has read.
 pub(crate) fn newest_plan() -> Option<Arc<Plan>> {
-    HERE.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+    locked(&HERE).1.clone()
 }
 
 pub(crate) fn troubles(outlook: &Outlook) -> Vec<Trouble> {

@@ -11,7 +11,7 @@ use crate::commands::fleet::{board_of, store_of};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::{LastProblem, Notes};
 use crate::output::Stream;
-use crate::runtime::{run_until_stopped, runtime};
+use crate::runtime::{in_thread, run_until_stopped, runtime};
 use crate::settings::Settings;
 use crate::stop_signal::Until;
 
@@ -129,14 +129,8 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit
     let (mut out, mut last_problem) = (Stream::new(settings.format), LastProblem::default());
     run_until_stopped(runtime()?, Until::default(), async {
         loop {
-            let round = tokio::task::spawn_blocking(move || {
-                let round = planner.round();
-                (planner, round)
-            });
-            let (back, round) = round
-                .await
-                .map_err(|error| Failure::new(Exit::Error, format!("the planner has ended: {error}")))?;
-            planner = back;
+            let round;
+            (round, planner) = in_thread("the planner", move || (planner.round(), planner)).await?;
             let problem = match round {
                 Ok(round) => {
                     if round.is_new {

@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 use bytes::Bytes;
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
-use host::Clock;
+use host::{Clock, locked};
 
 use crate::args::log::AppendArguments;
 use crate::commands::log::Context;
@@ -41,7 +41,7 @@ struct Waiting {
 
 impl Inbox {
     fn wait_while(&self, is_early: impl FnMut(&mut Waiting) -> bool) -> MutexGuard<'_, Waiting> {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = locked(&self.waiting);
         self.changed.wait_while(waiting, is_early).unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,57 +1,45 @@
 //! `loghold log relay` and `loghold log replica`: a log on more than one machine.
 
-use rtrans::{Create, Options};
+use std::path::Path;
+
+use rtrans::{Create, Log, Options};
 
 use crate::args::relay::{RelayArguments, StreamArguments};
 use crate::commands::log::{Context, RECORD_BYTES_MAX, of_consumer};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::relay::{Cluster, Error, Notice, Relay, Replica};
+use crate::notes::Notes;
+use crate::relay::{Cluster, Error, Relay, Replica};
 use crate::runtime::{run_until_stopped, runtime_with_threads};
 use crate::settings::Settings;
 use crate::stop_signal::Until;
 
 pub(super) fn run(context: &Context, arguments: &RelayArguments, settings: &Settings) -> Outcome<Exit> {
-    let cluster = Cluster { replicas: arguments.replicas.into(), ..cluster(&arguments.stream, settings) };
-    let relay = Relay::open(context.dir()?, &arguments.consumer, cluster);
-    let mut relay = relay.map_err(|error| match error {
-        Error::Log(error) => of_consumer(&arguments.consumer, error),
-        other => failure(other),
-    })?;
-    until_stopped(
-        async move { relay.run(&mut |notice: Notice| context.notes.say(&notice.to_string())).await },
-    )
+    let RelayArguments { stream, replicas, consumer } = arguments;
+    let relay = Relay::open(context.dir()?, consumer, cluster(stream, *replicas, settings));
+    until_stopped(relay.map_err(|error| of_consumer(consumer, error))?.run())
 }
 
 fn open_replica(
-    context: &Context,
+    dir: &Path,
     create: Create,
-    arguments: &StreamArguments,
+    stream: &StreamArguments,
     settings: &Settings,
 ) -> Outcome<Replica> {
     let options = Options { create, record_bytes_max: RECORD_BYTES_MAX, ..Options::default() };
-    Replica::open(context.dir()?, options, cluster(arguments, settings)).map_err(failure)
+    // A replica never creates the stream, so the number of servers does not count.
+    Ok(Replica { log: Log::open_follower(dir, options)?, cluster: cluster(stream, 1, settings) })
 }
 
 pub(super) fn replica(context: &Context, arguments: &StreamArguments, settings: &Settings) -> Outcome<Exit> {
-    let mut replica = open_replica(context, Create::IfMissing, arguments, settings)?;
-    until_stopped(
-        async move { replica.run(&mut |notice: Notice| context.notes.say(&notice.to_string())).await },
-    )
+    until_stopped(open_replica(context.dir()?, Create::IfMissing, arguments, settings)?.run())
 }
 
-pub(super) fn take_over(
-    context: &Context,
-    arguments: &StreamArguments,
-    settings: &Settings,
-) -> Outcome<Exit> {
-    let mut replica = open_replica(context, Create::Never, arguments, settings)?;
+pub(super) fn take_over(context: &Context, stream: &StreamArguments, settings: &Settings) -> Outcome<Exit> {
+    let mut replica = open_replica(context.dir()?, Create::Never, stream, settings)?;
     until_stopped(async move {
-        let last = replica.take_over(&mut |notice: Notice| context.notes.say(&notice.to_string())).await?;
-        context.notes.say(&format!(
-            "this log has the stream {} from record {} on: append to it, and keep `loghold log relay` running",
-            arguments.stream,
-            last + 1
-        ));
+        let (first, name) = (replica.take_over().await? + 1, &stream.stream);
+        let advice = "append to it, and keep `loghold log relay` running";
+        context.notes.say(&format!("this log has the stream {name} from record {first} on: {advice}"));
         Ok(())
     })
 }
@@ -62,13 +50,15 @@ fn until_stopped<T>(work: impl Future<Output = Result<T, Error>>) -> Outcome<Exi
     run_until_stopped(runtime, Until::default(), async { work.await.map(|_| Exit::Done).map_err(failure) })
 }
 
-fn cluster(arguments: &StreamArguments, settings: &Settings) -> Cluster {
+fn cluster(arguments: &StreamArguments, replicas: u8, settings: &Settings) -> Cluster {
     Cluster {
         servers: arguments.nats.clone(),
         monitors: arguments.monitor.clone(),
         credentials: arguments.creds.clone(),
         ca_files: settings.source_options().ca_files.clone(),
-        ..Cluster::new(&arguments.stream)
+        stream: arguments.stream.clone(),
+        replicas: replicas.into(),
+        notes: Notes::new(settings),
     }
 }
 

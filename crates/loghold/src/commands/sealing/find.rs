@@ -30,14 +30,14 @@ struct Found {
 }
 
 pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> Outcome<Exit> {
-    let plan = arguments.plan.as_deref().map(read_plan).transpose()?;
+    let plan = arguments.unsealed.plan.as_deref().map(read_plan).transpose()?;
     let (url, block) = named(&arguments.words, plan.as_ref(), "BLOCK")?;
     let block = parse_block(block).map_err(Failure::usage)?;
     if plan.is_none() {
         expect_store(url)?;
     }
     let store = store_to_read(url, settings)?;
-    let log = log_behind(arguments.log.as_ref(), plan.as_ref())?;
+    let log = log_behind(arguments.unsealed.log.as_ref(), plan.as_ref())?;
     let or_log = if log.is_some() { " or in the log" } else { "; --plan and --log look in the log as well" };
     let mut found = in_chunk(&store, block)?;
     if let Some(head) = plan.zip(log).filter(|_| found.is_none()) {

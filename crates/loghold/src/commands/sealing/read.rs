@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> Outcome
 }
 
 fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading, Range<u64>)> {
-    let plan = arguments.plan.as_deref().map(read_plan).transpose()?;
+    let plan = arguments.unsealed.plan.as_deref().map(read_plan).transpose()?;
     let (url, range) = named(&arguments.words, plan.as_ref(), "RANGE")?;
     let blocks = parse_block_range_from(range).map_err(Failure::usage)?;
     if plan.is_none() {
@@ -62,7 +62,7 @@ fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading,
     // still be sealed there.
     let store = if arguments.follow { settings.store(url) } else { store_to_read(url, settings) }?;
     let store = beside_hold(store, settings);
-    let log = log_behind(arguments.log.as_ref(), plan.as_ref())?;
+    let log = log_behind(arguments.unsealed.log.as_ref(), plan.as_ref())?;
     if arguments.follow && log.is_none() {
         return Err(Failure::usage("--follow needs the log: name it with --log")
             .hint("give --log DIR, or set LOGHOLD_LOG"));

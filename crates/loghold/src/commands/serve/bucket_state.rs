@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use buckets::{Outage, Reason};
 use futures_util::TryStreamExt;
+use host::locked;
 use object_store::ObjectStore;
 
-use crate::commands::serve::api::lock;
 use crate::commands::serve::layered_store::AnyStore;
 use crate::commands::status::parts;
 use crate::commands::status::trouble::Trouble;
@@ -32,7 +32,7 @@ pub(super) fn watch(name: &str, store: &AnyStore, outage: &Arc<Outage>, notes: &
     let refused: Arc<Mutex<Option<String>>> = Arc::default();
     let (shown, known, state) = (name.to_owned(), Arc::clone(&refused), Arc::clone(outage));
     parts::add(move || {
-        let refused = lock(&known).clone();
+        let refused = locked(&known).clone();
         let refused = refused.map(|reason| {
             let what = format!("the bucket {shown} cannot be read: {reason}");
             let advice = "look at its name, and at the credentials and the endpoint in the environment";
@@ -52,7 +52,7 @@ pub(super) fn watch(name: &str, store: &AnyStore, outage: &Arc<Outage>, notes: &
         loop {
             let answer = store.list(None).try_next().await;
             let reason = answer.as_ref().err().map(Reason::of).filter(|reason| !reason.is_transient());
-            *lock(&refused) = reason.as_ref().map(Reason::to_string);
+            *locked(&refused) = reason.as_ref().map(Reason::to_string);
             let Some(reason) = reason else { break };
             if is_first {
                 notes.say(&format!("the bucket {name} cannot be read: {reason}"));

@@ -17,6 +17,7 @@ mod unsealed;
 mod workers;
 
 use std::ffi::OsString;
+use std::io::{IsTerminal, stderr};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use data_manager::sources::Sources;
 use data_manager::{AwayDir, Hold, away_dirs};
 use fleet::Board;
+use rustix::process::Signal;
 use sd_notify::NotifyState;
 use serde::Serialize;
 use tokio::runtime::Runtime;
@@ -47,7 +49,7 @@ use crate::notes::Notes;
 use crate::output::{print_object, say_json};
 use crate::runtime::server_runtime;
 use crate::settings::Settings;
-use crate::stop_signal::{Hangups, StopSignal};
+use crate::stop_signal::{Signals, StopSignal};
 
 pub(crate) use crate::commands::serve::api::{Appended, FRAMES, OfferedLog, Refusal};
 pub(crate) use crate::commands::serve::operations::Daemon;
@@ -117,13 +119,13 @@ impl Chosen {
 
     /// Waits until the round has to end. On each hangup signal it reads the files of settings and credentials
     /// again.
-    async fn until_stopped(&self, stop: &mut StopSignal, hangups: &mut Hangups, notes: &Notes) -> End {
+    async fn until_stopped(&self, stop: &mut StopSignal, hangups: &mut Signals, notes: &Notes) -> End {
         loop {
             tokio::select! {
                 exit = stop.received() => {
                     return End::Stopped(if exit == Exit::Terminated { Exit::Done } else { exit });
                 }
-                () = hangups.next() => match self.renew() {
+                _ = hangups.received() => match self.renew() {
                     Ok(Some(newer)) => {
                         notes.say("the settings were read again, and apply in a moment");
                         return End::SettingsChanged(Box::new(newer));
@@ -242,8 +244,9 @@ impl Round<'_> {
         let jobs = self.jobs(address)?;
         let _running = Jobs::start(&daemon, &jobs)?;
         // Signals are heard before the start is reported, because a caller that sees the report may send one
-        // at once. A hangup that nobody listens for would end the program.
-        let (mut stop, mut hangups) = (StopSignal::listen()?, Hangups::listen());
+        // at once. A hangup that nobody listens for ends the program, as it should when a terminal closes.
+        let reloads = if stderr().is_terminal() { &[][..] } else { &[Signal::HUP] };
+        let (mut stop, mut hangups) = (StopSignal::listen()?, Signals::listen(reloads)?);
         if is_first {
             let http = operators.as_ref().and_then(|socket| socket.local_addr().ok());
             say(arguments, [address, http], settings)?;

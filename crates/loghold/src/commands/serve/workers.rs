@@ -10,11 +10,11 @@ use data_manager::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind, Validator,
 };
 use futures_util::TryStreamExt;
+use host::locked;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, Result};
 use url::Url;
 
-use crate::commands::serve::api::lock;
 use crate::commands::serve::layered_store::{AnyStore, Layer};
 use crate::commands::serve::neighbours::Neighbours;
 
@@ -45,7 +45,7 @@ impl WorkerSource {
     }
 
     fn is_asked_again(&self, request: &FetchRequest) -> bool {
-        let mut requests = lock(&self.requests);
+        let mut requests = locked(&self.requests);
         if requests.len() >= REQUESTS_MAX {
             requests.clear();
         }

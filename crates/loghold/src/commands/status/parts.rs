@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError, RwLock};
 
-use host::Clock;
+use host::{Clock, locked};
 
 use crate::commands::status::trouble::Trouble;
 
@@ -35,7 +35,7 @@ pub(crate) fn complete(troubles: &mut Vec<Trouble>) {
     }
     troubles.extend(parts.iter().flat_map(|part| part()));
     let now = Clock::system().monotonic_coarse_ms();
-    let mut since = SINCE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut since = locked(&SINCE);
     since.retain(|code, _| troubles.iter().any(|trouble| trouble.code == *code));
     for trouble in troubles {
         let began = *since.entry(trouble.code.clone()).or_insert(now);

@@ -8,6 +8,7 @@ use data_manager::assignment::{Assignment, Priority};
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::parse_descriptors;
 use data_manager::options::Limits;
+use host::locked;
 use hyper::{Response, StatusCode};
 use quantity::{parse_bytes, parse_rate};
 use s3_endpoint::Endpoint;
@@ -34,7 +35,7 @@ use crate::commands::serve::api::history::Sample;
 use crate::commands::serve::api::log::{LogReport, OfferedLog};
 use crate::commands::serve::api::paths::openapi;
 use crate::commands::serve::api::reply::{Answer, Body, Problem, created, json, text};
-use crate::commands::serve::api::{Api, coverage, lock, ready, unix_ms};
+use crate::commands::serve::api::{Api, coverage, ready, unix_ms};
 use crate::commands::serve::jobs::JobReport;
 use crate::commands::serve::operations::Daemon;
 use crate::commands::status::report::{BlocksHere, StatusReport, order, troubles_of};
@@ -198,7 +199,7 @@ impl Api {
             (_, "/openapi.json") => json(&openapi()),
             (_, "/v1/status") => json(&StatusReport::of(hold)),
             (_, "/v1/overview") => json(&self.overview()),
-            (_, "/v1/history") => json(&*lock(&self.history)),
+            (_, "/v1/history") => json(&*locked(&self.history)),
             (_, "/v1/fleet") => json(&self.fleet()?),
             (_, "/v1/datasets") => {
                 let datasets = hold.datasets().into_iter().map(|id| BlocksHere::of(hold, &id));
@@ -323,7 +324,7 @@ impl Api {
             local_bytes: counters.local_bytes,
             source_bytes: counters.source_bytes,
         });
-        let history = lock(&self.history);
+        let history = locked(&self.history);
         Overview {
             version: env!("CARGO_PKG_VERSION"),
             began_unix_ms: self.events.run,
@@ -378,7 +379,7 @@ impl Api {
     /// Notes how many records wait for each sealer.
     pub(super) fn look_at_sealers(&self) {
         let lags = self.offer.jobs.sealers().filter_map(|(sealer, _)| seal::lag(sealer).ok()).collect();
-        *lock(&self.lags) = lags;
+        *locked(&self.lags) = lags;
     }
 
     fn sealing(&self) -> Sealing {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use host::{Clock, Disk};
+use host::{Clock, Disk, locked};
 use rtrans::{
     Batch, ConsumerStatus, Create, Error, Level, Likeness, Log, Metrics, Moment, Options, Place, Reader,
     TransId, TypeNo, WhenFull,
@@ -26,7 +26,6 @@ use crate::commands::log::RECORD_BYTES_MAX;
 use crate::commands::log::keep::{KEEP_EVERY, Keep};
 use crate::commands::log::served::directory;
 use crate::commands::log::trim::{NotTrimmed, Trimmed, UNSEEN_HINT, trim, truncate};
-use crate::commands::serve::api::lock;
 use crate::commands::serve::api::log_keys::{Keys, append_key};
 use crate::commands::serve::api::reply::Problem;
 use crate::commands::status::trouble::Trouble;
@@ -156,15 +155,15 @@ impl OfferedLog {
             Err(Error::Replaced { .. }) => {}
             refreshed => return refreshed.map(|()| opened),
         }
-        let _turn = lock(&self.turn);
+        let _turn = locked(&self.turn);
         if Arc::ptr_eq(&self.opened.load(), &opened) {
             let reader = Reader::open(&self.dir)?;
             tracing::warn!(log = %self.dir.display(), "another log is in its place, and is offered from now on");
             self.is_replaced.store(true, Ordering::Relaxed);
             self.opened.store(Opened::new(reader, None));
             // These belong to the previous log.
-            *lock(&self.keys) = Keys::default();
-            lock(&self.consumers).clear();
+            *locked(&self.keys) = Keys::default();
+            locked(&self.consumers).clear();
         }
         Ok(self.opened.load_full())
     }
@@ -177,7 +176,7 @@ impl OfferedLog {
         }
         // The previous writer must be gone before the log can be locked again.
         drop(opened);
-        let _turn = lock(&self.turn);
+        let _turn = locked(&self.turn);
         if !self.opened.load().is_written() {
             if self.opened.load().writer.is_some() {
                 self.opened.store(Opened::new(Reader::open(&self.dir)?, None));
@@ -189,7 +188,7 @@ impl OfferedLog {
                 ..Options::default()
             };
             let log = Log::open(&self.dir, options)?;
-            *lock(&self.keys) = Keys::of_log(log.keyed_appends()?);
+            *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
             self.opened.store(Opened::new(log.reader().clone(), Some(log)));
         }
         Ok(self.opened.load_full())
@@ -218,7 +217,7 @@ impl OfferedLog {
             let advice = "make room, or trim the log; appends are taken again then";
             troubles.push(Trouble::new("log_full", what, advice));
         }
-        if let Some(why) = &lock(&self.keep).1 {
+        if let Some(why) = &locked(&self.keep).1 {
             let what = format!("what the log {dir} is not to keep does not go: {why}");
             let advice = "end the other process that writes it, or repair the cause";
             troubles.push(Trouble::new("log_not_trimmed", what, advice));
@@ -229,7 +228,7 @@ impl OfferedLog {
     /// Replaces the retention rules until the program ends.
     pub(super) fn set_keep(&self, keep: Vec<Keep>) -> Result<LogReport, Problem> {
         Keep::apply(&keep, &self.writer()?)?;
-        *lock(&self.keep) = (keep, None);
+        *locked(&self.keep) = (keep, None);
         self.report()
     }
 
@@ -238,13 +237,13 @@ impl OfferedLog {
         loop {
             let log = Arc::clone(&self);
             let trim = move || {
-                let keep = lock(&log.keep).0.clone();
+                let keep = locked(&log.keep).0.clone();
                 let trimmed = if keep.is_empty() {
                     Ok(())
                 } else {
                     log.writer().and_then(|log| Keep::apply(&keep, &log))
                 };
-                lock(&log.keep).1 = trimmed.err().map(|error| error.to_string());
+                locked(&log.keep).1 = trimmed.err().map(|error| error.to_string());
             };
             // The status reports a failure, and the next trim tries again.
             let _failed = tokio::task::spawn_blocking(trim).await;
@@ -289,7 +288,7 @@ impl OfferedLog {
             first: reader.first().map(TransId::get),
             last: reader.last().map(TransId::get),
             consumers: consumers.into_iter().map(report).collect(),
-            keep: lock(&self.keep).0.iter().map(Keep::to_string).collect(),
+            keep: locked(&self.keep).0.iter().map(Keep::to_string).collect(),
         }
     }
 
@@ -322,7 +321,7 @@ impl OfferedLog {
 
     async fn append_to(&self, opened: &Arc<Opened>, appending: &AppendRequest) -> Result<Appended, Problem> {
         let Some(key) = &appending.key else { return opened.append(appending).await };
-        let outcome = lock(&self.keys).attempt(append_key(key, appending))?;
+        let outcome = locked(&self.keys).attempt(append_key(key, appending))?;
         let (opened, appending) = (Arc::clone(opened), appending.clone());
         // The append continues if the client disconnects, because the client may send it again and wait for
         // its outcome.
@@ -337,7 +336,7 @@ impl OfferedLog {
         let opened = self.opened()?;
         let reader = &opened.reader;
         let known = self.known(name);
-        let read = lock(&known);
+        let read = locked(&known);
         let (position, _) = record.find(reader)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
             if read.is_none() && self.is_replaced.load(Ordering::Relaxed) {
@@ -351,14 +350,14 @@ impl OfferedLog {
     }
 
     pub(super) fn known(&self, name: &str) -> Known {
-        Arc::clone(lock(&self.consumers).entry(name.to_owned()).or_default())
+        Arc::clone(locked(&self.consumers).entry(name.to_owned()).or_default())
     }
 
     pub(super) fn remove_consumer(&self, name: &str) -> Result<LogReport, Problem> {
         if !self.opened()?.reader.remove_consumer(name)? {
             return Err(Problem::new("not_found", format!("there is no consumer {name}")));
         }
-        lock(&self.consumers).remove(name);
+        locked(&self.consumers).remove(name);
         self.report()
     }
 
@@ -366,7 +365,7 @@ impl OfferedLog {
         let log = self.writer()?;
         let trimmed = truncate(&log, last)?;
         // Appends that were rolled back may be sent again with their keys.
-        *lock(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
         Ok(trimmed)
     }
 

@@ -3,13 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use host::locked;
 use rtrans::{Error, Follow, Reader, Record, TransId};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
 use crate::commands::log::records_out::{RecordReport, report};
 use crate::commands::serve::api::events::written;
-use crate::commands::serve::api::lock;
 use crate::commands::serve::api::log::{OfferedLog, RecordRef};
 use crate::commands::serve::api::reply::Problem;
 
@@ -92,7 +92,7 @@ impl ReadRequest {
             Start::Time(time) => reader.seek_time(time)?.unwrap_or(next),
         };
         let known = log.known(name);
-        let _turn = lock(&known);
+        let _turn = locked(&known);
         match reader.consumer(name) {
             // Another process is registering the same consumer at this moment.
             Err(Error::Locked { .. }) => {}
@@ -119,7 +119,7 @@ impl RecordStream {
             let is_kept = from.previous().is_none_or(|last| reader.expect_kept(last, moment).is_ok());
             if is_kept || reading.consumer.is_none() {
                 if let Some(name) = &reading.consumer {
-                    *lock(&log.known(name)) = Some(moment);
+                    *locked(&log.known(name)) = Some(moment);
                 }
                 let (left, run) = (reading.records_max, Vec::new());
                 let mut stream = RecordStream { reading, follow, left, run, to };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use fleet::Outlook;
+use host::locked;
 use http_server::Times;
 use object_cache::Counters;
 use prometheus_client::collector::Collector;
@@ -20,9 +21,9 @@ use s3_endpoint::Endpoint;
 
 use crate::commands::fleet::outlook;
 use crate::commands::sealing::seal::SealerLag;
+use crate::commands::serve::api::Api;
 use crate::commands::serve::api::log::ConsumerReport;
 use crate::commands::serve::api::process::Process;
-use crate::commands::serve::api::{Api, lock};
 use crate::commands::serve::engines::Engines;
 use crate::commands::serve::jobs::FollowerLag;
 use crate::commands::status::report::troubles_of;
@@ -78,7 +79,7 @@ impl Snapshot {
             http_times: offer.server.times(),
             conditions: troubles_of(hold).into_iter().map(|trouble| trouble.code).collect(),
             from_memory: engines.map_or(0, Engines::answers_from_memory),
-            sealers: lock(&api.lags).clone(),
+            sealers: locked(&api.lags).clone(),
             followers: offer.jobs.followers(),
             fleet: outlook::here(),
         }

@@ -19,7 +19,7 @@ mod reference;
 mod reply;
 mod token;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -28,7 +28,7 @@ use data_manager::descriptor::INPUT_BYTES_MAX;
 use fleet::Board;
 use futures_util::StreamExt;
 use futures_util::stream::{select, unfold};
-use host::Clock;
+use host::{Clock, locked};
 use http_body_util::{BodyExt, Collected, Limited, StreamBody};
 use http_server::{Listener, Server, header};
 use hyper::body::{Frame, Incoming};
@@ -163,7 +163,7 @@ impl Api {
         for look in (0..looks_a_sample).cycle() {
             looks.tick().await;
             if look == 0 {
-                lock(&self.history).add(self.sample());
+                locked(&self.history).add(self.sample());
                 let api = Arc::clone(&self);
                 // The log's disk may hang, so nothing waits for this.
                 drop(tokio::task::spawn_blocking(move || api.look_at_sealers()));
@@ -307,11 +307,6 @@ async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, Problem> {
 fn place(room: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Problem> {
     let full = |_| Problem::new("too_many", "as many streams are open as there may be");
     Arc::clone(room).try_acquire_owned().map_err(full)
-}
-
-/// Locks a value that stays valid if a thread panics while it has the lock.
-pub(super) fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn unix_ms() -> u64 {

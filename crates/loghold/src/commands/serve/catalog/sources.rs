@@ -5,14 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fleet::side_by_side;
-use host::Clock;
+use host::{Clock, locked};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 use sealer::{Dataset, IcebergManifests, IcebergTable, LiveStore, SealedTables, Store};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::spawn_blocking;
 
-use crate::commands::serve::api::lock;
 use crate::commands::serve::catalog::files::Files;
 use crate::commands::serve::layered_store::AnyStore;
 
@@ -93,7 +92,7 @@ impl Source {
             Contents::Live(live) => live.dataset().await,
             Contents::Sealed(tables) => {
                 let tables = Arc::clone(tables);
-                let looked = spawn_blocking(move || lock(&tables).look());
+                let looked = spawn_blocking(move || locked(&tables).look());
                 looked.await?.map_err(unread)
             }
         }
@@ -133,14 +132,14 @@ impl Source {
 
     /// Reads the footers of new files in a thread of its own. Queries do not wait for them.
     fn read_footers(self: &Arc<Source>, table: &str, dataset: &Dataset) {
-        if !lock(&self.with_readers).insert(table.to_owned()) {
+        if !locked(&self.with_readers).insert(table.to_owned()) {
             return;
         }
         let (source, table, dataset) = (Arc::clone(self), table.to_owned(), dataset.clone());
         spawn_blocking(move || {
             // After an error, the next query starts this again.
             let _may_be_less = source.all_footers(&table, &dataset);
-            lock(&source.with_readers).remove(&table);
+            locked(&source.with_readers).remove(&table);
         });
     }
 
@@ -162,7 +161,7 @@ impl Source {
 
     /// Calls `work` with what is known of a table's manifests.
     fn with_manifests<T>(&self, table: &str, work: impl FnOnce(&mut IcebergManifests) -> T) -> T {
-        work(lock(&self.manifests).entry(table.to_owned()).or_default())
+        work(locked(&self.manifests).entry(table.to_owned()).or_default())
     }
 
     fn path(&self, name: &str) -> Path {
