@@ -49,8 +49,9 @@ impl Program {
     /// Each test finds the program in `LOGHOLD_BINARY`, and the servers and Python packages on `PATH`.
     fn within(&self, mut command: Command, toolbox: &Toolbox) -> Command {
         command.current_dir(&self.root).env("PATH", toolbox.path()).env("LOGHOLD_BINARY", &self.binary);
-        // Keeps bytecode out of the tree, where tidy and git would see it.
-        command.env("PYTHONPYCACHEPREFIX", toolbox.bytecode());
+        // Keeps bytecode out of the tree, where tidy and git would see it. It has to be written, even if the
+        // user forbids that elsewhere: each process would compile all its modules again, for seconds.
+        command.env("PYTHONPYCACHEPREFIX", toolbox.bytecode()).env_remove("PYTHONDONTWRITEBYTECODE");
         command
     }
 }
