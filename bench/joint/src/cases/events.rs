@@ -55,7 +55,7 @@ pub(super) fn run(options: &Shared, dir: &Path, duckdb: &mut DuckDb, sheet: &mut
     for what in ["events, processor time", "events, wall time", "events, size"] {
         sheet.beside(what, what, RIVAL);
     }
-    sheet.goal("J1c", ("events, processor time", OURS), Bound::AtMost(1.0));
+    sheet.goal("J1c", ("events, processor time", OURS), Bound::AtMost(0.7));
     sheet.goal("J1d", ("events, size", OURS), Bound::AtMost(1.0));
     Ok(())
 }

@@ -36,7 +36,7 @@ enum Load {
 
 pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     let cases = [
-        ("G3", "durable, 1 producer", Load::Threads(1), 0.95),
+        ("G3", "durable, 1 producer", Load::Threads(1), 0.98),
         ("G4", "durable, 8 producers", Load::Threads(8), 5.0),
         ("G5", "durable, 64 producers", Load::Threads(64), 18.0),
         ("G6", "durable, 1 producer, 1024 in flight", Load::InFlight(IN_FLIGHT), 200.0),

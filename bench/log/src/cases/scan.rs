@@ -80,7 +80,7 @@ fn full(options: &Options, sheet: &mut Sheet, (records, count): (&Records, u64))
     }
     sheet.beside(FULL, FULL, BASE);
     sheet.remark("walrus is left out: it reads each record once");
-    sheet.goal("G10", (FULL, FORMAT_2), Bound::AtLeast(0.9));
+    sheet.goal("G10", (FULL, FORMAT_2), Bound::AtLeast(0.95));
     Ok(())
 }
 
