@@ -197,7 +197,7 @@ pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> std:
     for name in names {
         check_file_name(name)?;
         if let Some(other) = seen.iter().find(|other| other.eq_ignore_ascii_case(name)) {
-            let rule = "is the same file on a disk that does not tell upper from lower case";
+            let rule = "is the same file on a disk that ignores upper and lower case";
             return Err(format!("file name {} {rule} as {}", shown(name), shown(other)));
         }
         if seen.try_push(name).is_err() {

@@ -161,7 +161,7 @@ impl Stream {
         self.flush()
     }
 
-    /// Prints what `row` returns as JSON, or what `text` writes in the other formats. `text` is told whether
+    /// Prints what `row` returns as JSON, or what `text` writes in the other formats. `text` learns whether
     /// this is the first result.
     pub(crate) fn write<R: Serialize>(
         &mut self,

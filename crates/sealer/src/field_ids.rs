@@ -249,8 +249,8 @@ impl TableColumn {
         let key = |part| format!("table.columns.{part} of {name} in {table}");
         if self.name != name {
             let what = format!(
-                "the chunks that are sealed have it as {}, and SQL does not tell large letters from small ones: keep that name, and say \
-                 with `from` where it lies",
+                "the chunks that are sealed have it as {}, and SQL ignores upper and lower case: keep that name, and say \
+                 with `from` where it is",
                 self.name
             );
             return Err(Error::plan(key("name"), what));
@@ -258,7 +258,7 @@ impl TableColumn {
         if !self.kind.is_empty() && self.kind != kind {
             let what = format!(
                 "the chunks that are sealed have it as {}, and engines open no table with both that and {kind}: give the column \
-                 another name, and say with `from` where it lies",
+                 another name, and say with `from` where it is",
                 self.kind
             );
             return Err(Error::plan(key("type"), what));

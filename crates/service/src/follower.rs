@@ -153,7 +153,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Waits until nobody reads the replaced chunks any more, but not for long. If a lease or a pin keeps
-    /// one, it stays hidden, and engines are told to skip it.
+    /// one, it stays hidden, and engines skip it.
     async fn see_replaced_off(&mut self) {
         let gone = async {
             for id in self.gone.drain(..) {

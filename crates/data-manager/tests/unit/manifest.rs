@@ -139,7 +139,7 @@ fn content_that_breaks_a_rule_is_refused_by_name_although_its_sum_fits() {
         ("\"first_block\": 0", "\"first_block\": 0.5", "document"),
         ("\"name\": \"a\"", "\"name\": \"../a\"", "../a"),
         ("\"name\": \"a\"", "\"name\": \"_chunk.json\"", "_chunk.json"),
-        ("\"name\": \"a\"", "\"name\": \"B\"", "upper from lower"),
+        ("\"name\": \"a\"", "\"name\": \"B\"", "ignores upper and lower case"),
         ("\"name\": \"a\"", "\"name\": \"c\"", "sorted"),
         (digest.as_str(), "b3", "blake3"),
         ("\"sha256\": \"5a", "\"sha256\": \"", "sha256"),

@@ -313,9 +313,9 @@ fn columns(
         if column.name.is_empty() || !names.insert(column.name.to_lowercase()) {
             return Err(Error::plan(
                 key("name"),
-                "it is empty, there twice (SQL does not tell large letters from small ones), block_number or transid, which every table \
+                "it is empty, there twice (SQL ignores upper and lower case), block_number or transid, which every table \
                  has, or a name that engines give to a hold's directories (dataset_id, first_block, last_block, chunk): name it \
-                 otherwise, and say with `from` where it lies",
+                 otherwise, and say with `from` where it is",
             ));
         }
         let from = path(&key("from"), column.from.as_ref().unwrap_or(&column.name))?;

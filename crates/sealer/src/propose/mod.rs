@@ -83,7 +83,7 @@ impl Proposal {
     }
 }
 
-/// Returns a name that is not taken yet, in small or large letters: this one, or else the same with a number.
+/// Returns a name that is not taken yet, in upper or lower case: this one, or else the same with a number.
 fn new_name(plain: &str, separator: char, names: &mut BTreeSet<String>) -> String {
     let others = (2..).map(|number: usize| format!("{plain}{separator}{number}"));
     let mut all = [plain.to_owned()].into_iter().chain(others);

@@ -1,4 +1,4 @@
-// What the page asks for, as any program may.
+// The requests of the page. Any program may send them.
 
 /**
  * @typedef {{ start: number, end: number }} Blocks
@@ -31,7 +31,7 @@
 
 const TOKEN = "token";
 
-/** An answer that is none. */
+/** An answer with an error status. */
 export class Refused extends Error {
   /** @param {number} status */
   constructor(status) {

@@ -8,11 +8,11 @@ import { bytes, called, counted, number, range, time } from "./words.js";
 const DATASETS_MAX = 50;
 const ROWS_MAX = 200;
 
-/** How long after a cut the stream is asked for again; longer each time. */
+/** The wait before a broken stream is opened again. It grows each time. */
 const PAUSE_MS = 500;
 const PAUSE_MS_MAX = 10_000;
 
-/** How often what changes slowly is asked for. */
+/** The time between two requests for figures that change slowly. */
 const SLOWLY_MS = 10_000;
 
 /** @type {Map<string, Band>} */
@@ -53,7 +53,7 @@ function draw(now) {
   put(find("#jobs ul"), jobs);
   write("#version", `Version ${now.version}, running since ${new Date(now.began_unix_ms).toLocaleString()}`);
   before = now;
-  // For whoever waits for it, such as a test.
+  // A program such as a test can wait for this.
   document.body.dataset.drawn = String(now.unix_ms);
 }
 
@@ -73,18 +73,18 @@ function drawVerdict(now) {
   put(find("#troubles ul"), items);
 }
 
-/** Which disk is full first, if it goes on so. @param {import("./api.js").Overview} now */
+/** Says which disk will be full first at the current rate. @param {import("./api.js").Overview} now */
 function forecast(now) {
   const times = now.full_in_ms.filter((full) => full !== null);
   const soonest = Math.min(...times);
   const dir = now.status.data_dirs[now.full_in_ms.indexOf(soonest)];
-  return dir ? `. The disk of ${dir.path ?? dir.path_url} is full in ${time(soonest)} if it goes on so` : "";
+  return dir ? `. The disk of ${dir.path ?? dir.path_url} is full in ${time(soonest)} at this rate` : "";
 }
 
 /** @param {import("./api.js").Status} status */
 function drawBlocks(status) {
   const names = new Map([...status.datasets, ...status.missing].map((each) => [each.dataset_id, called(each)]));
-  // What needs a look comes first.
+  // Datasets with a problem come first.
   const failing = new Set(status.missing.filter(({ state }) => state !== "staging").map((chunk) => chunk.dataset_id));
   const order = [...names].map(([id, name]) => ({ id, key: `${failing.has(id) ? 0 : 1}${name}` }));
   order.sort((one, other) => one.key.localeCompare(other.key));
@@ -105,11 +105,11 @@ function drawBlocks(status) {
     const here = status.datasets.filter((dataset) => dataset.dataset_id === id);
     const missing = status.missing.filter((chunk) => chunk.dataset_id === id);
     const of = JSON.stringify([here, missing.map((chunk) => [chunk.id, chunk.state])]);
-    // A cut stream is told already.
+    // A broken stream is reported already.
     band.follow(of).catch(() => {});
   }
   const bandsShown = shown.flatMap((id) => bands.get(id)?.element ?? []);
-  // Whoever looks closer at one keeps it under the mouse, unless the order has changed.
+  // A band stays under the mouse, unless the order has changed.
   if (bandsShown.some((band, at) => find("#datasets").children[at] !== band)) {
     put(find("#datasets"), bandsShown);
   }
@@ -167,7 +167,7 @@ function drawDisks(now) {
     const used = dir.ready_bytes + dir.staged_bytes;
     const name = dir.path ?? dir.path_url ?? "";
     const full = now.full_in_ms[at] ?? null;
-    const forecast = full === null ? "" : `; full in ${time(full)} if it goes on so`;
+    const forecast = full === null ? "" : `; full in ${time(full)} at this rate`;
     return element(
       "div",
       {},
@@ -291,7 +291,7 @@ function fleetInWords({ plan, copies_missing, copies_short, copies_sharing, plan
   return [`Plan ${plan}`, ...facts.filter(Boolean)].join(", ");
 }
 
-/** Follows the stream until the page is hidden, and takes it up again when it is cut. @param {AbortSignal} signal */
+/** Follows the stream until the page is hidden, and opens it again when it breaks. @param {AbortSignal} signal */
 async function follow(signal) {
   let pause = PAUSE_MS;
   while (!signal.aborted) {
@@ -312,7 +312,7 @@ async function follow(signal) {
     }
     if (!signal.aborted) {
       if (!document.body.classList.contains("stale")) {
-        // What it said last is no verdict any more.
+        // The last verdict is out of date.
         write("#verdict", `No connection since ${new Date().toLocaleTimeString()}`);
         find("#verdict").className = "care";
         document.title = "! Loghold";
@@ -334,12 +334,12 @@ function askForToken() {
   });
 }
 
-/** Nothing is asked for while nobody looks. */
+/** A hidden page sends no requests. */
 function watch() {
   let looking = new AbortController();
   const slowly = () => {
     if (!document.hidden) {
-      // The stream tells that there is no connection.
+      // The stream reports a lost connection.
       drawSlowly().catch(() => {});
     }
   };
