@@ -1,4 +1,4 @@
-//! `LocalDataSource`: one data directory, from its recovery at the start to the removal of a chunk's files.
+//! `OpenDir`: one data directory, from its recovery at the start to the removal of a chunk's files.
 
 pub(crate) mod aside;
 pub(crate) mod dataset_names;
@@ -52,7 +52,7 @@ const READS_MAX: u32 = 3;
 
 /// One data directory.
 #[derive(Debug)]
-pub(crate) struct LocalDataSource {
+pub(crate) struct OpenDir {
     pub(crate) disk: Disk,
     /// Its position among the data directories of the hold.
     pub(crate) dir: u16,
@@ -74,7 +74,7 @@ pub(crate) struct LocalDataSource {
     damage: Mutex<Vec<(ChunkId, String)>>,
 }
 
-impl LocalDataSource {
+impl OpenDir {
     /// Opens a data directory, and returns its contents. An owner locks it, and continues its index or writes
     /// a new one.
     ///
@@ -85,7 +85,7 @@ impl LocalDataSource {
         dir: u16,
         access: Access,
         places: &mut Places,
-    ) -> Result<(LocalDataSource, Option<CatalogueFile>, Found)> {
+    ) -> Result<(OpenDir, Option<CatalogueFile>, Found)> {
         let shown = disk.root().display().to_string();
         let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
         let lock = match access {
@@ -93,7 +93,7 @@ impl LocalDataSource {
             Access::Look => None,
         };
         let found_aside = last_aside(&disk);
-        let mut source = LocalDataSource {
+        let mut data_dir = OpenDir {
             disk,
             dir,
             access,
@@ -104,12 +104,12 @@ impl LocalDataSource {
             lock: Mutex::new(lock),
             damage: Mutex::default(),
         };
-        let (contents, mut found) = source.find(places).map_err(failed)?;
+        let (contents, mut found) = data_dir.find(places).map_err(failed)?;
         let file = match access {
-            Access::Own => Some(source.resume_index(&contents, &mut found).map_err(failed)?),
+            Access::Own => Some(data_dir.resume_index(&contents, &mut found).map_err(failed)?),
             Access::Look => None,
         };
-        Ok((source, file, found))
+        Ok((data_dir, file, found))
     }
 
     /// Continues the index that was read, or writes a new one.

@@ -12,7 +12,7 @@ use crate::catalogue::{Found, Room, Wakeup};
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::journal::JournalEntry;
 use crate::data_dir::index::{CatalogueFile, Hidden, Record};
-use crate::data_dir::{Access, LocalDataSource, layout, read_text};
+use crate::data_dir::{Access, OpenDir, layout, read_text};
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::Options;
@@ -20,7 +20,7 @@ use crate::options::Options;
 /// The opened data directories.
 pub(crate) struct DataDirs {
     /// Each directory with its catalogue file, or without one if it was opened for reading only.
-    pub(crate) dirs: Vec<(LocalDataSource, Option<CatalogueFile>)>,
+    pub(crate) dirs: Vec<(OpenDir, Option<CatalogueFile>)>,
     pub(crate) rooms: Vec<Room>,
     pub(crate) found: Found,
     pub(crate) places: Places,
@@ -43,7 +43,7 @@ impl DataDirs {
     /// collects what they contain. `wakeup` is rung when the last pin of a hidden chunk is dropped.
     ///
     /// # Errors
-    /// As [`LocalDataSource::open`].
+    /// As [`OpenDir::open`].
     pub(crate) fn open(
         options: &Options,
         mut disks: Vec<Disk>,
@@ -67,8 +67,8 @@ impl DataDirs {
             let bytes_max = options.data_dirs.get(position).and_then(|data_dir| data_dir.bytes_max);
             let space = disk.space().map_err(|error| Error::io("asking for free space", error))?;
             opened.rooms.push(Room::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
-            let (source, file, found) = LocalDataSource::open(disk.clone(), dir, access, &mut opened.places)?;
-            opened.dirs.push((source, file));
+            let (data_dir, file, found) = OpenDir::open(disk.clone(), dir, access, &mut opened.places)?;
+            opened.dirs.push((data_dir, file));
             opened.found.ready.extend(found.ready);
             opened.found.hidden.extend(found.hidden);
             opened.found.unseen.extend(found.unseen);
@@ -138,8 +138,8 @@ impl DataDirs {
         for (id, staged) in std::mem::take(&mut self.found.staged) {
             if seen.insert(id) {
                 self.found.staged.push((id, staged));
-            } else if let Some((source, Some(_))) = self.dirs.get(usize::from(staged.dir))
-                && let Err(error) = staging::discard(&source.disk, &id)
+            } else if let Some((data_dir, Some(_))) = self.dirs.get(usize::from(staged.dir))
+                && let Err(error) = staging::discard(&data_dir.disk, &id)
             {
                 tracing::warn!(%error, "parts of a chunk that is elsewhere stay; the next start tries again");
             }

@@ -18,7 +18,7 @@ use crate::catalogue::{DataCatalogue, State, Wakeup, Wanted, sorted};
 use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DataChunkRef, DatasetId, hex_id};
 use crate::data_dir::dataset_names::DatasetNames;
 use crate::data_dir::publisher::Publisher;
-use crate::data_dir::{Access, LocalDataSource, recheck, verification};
+use crate::data_dir::{Access, OpenDir, recheck, verification};
 use crate::data_dirs::DataDirs;
 use crate::data_source::DataSource;
 use crate::download::bandwidth::Bandwidth;
@@ -85,7 +85,7 @@ pub struct DataManagerImpl {
 struct Inner {
     catalogue: Arc<DataCatalogue>,
     shared: Arc<Shared>,
-    sources: Vec<Arc<LocalDataSource>>,
+    data_dirs: Vec<Arc<OpenDir>>,
     tasks: TasksManager,
     names: DatasetNames,
     access: Access,
@@ -161,7 +161,7 @@ impl DataManagerImpl {
         }
         let wakeup = Arc::new(Wakeup::default());
         let opened = DataDirs::open(&options, parts.disks, Arc::clone(&wakeup), access)?;
-        let first_disk = opened.dirs.first().map(|(source, _)| &source.disk);
+        let first_disk = opened.dirs.first().map(|(data_dir, _)| &data_dir.disk);
         let names = DatasetNames::read(first_disk, access == Access::Own);
         let limits = options.limits;
         let catalogue = Arc::new(DataCatalogue::new(
@@ -184,21 +184,21 @@ impl DataManagerImpl {
             removals: Semaphore::new(REMOVALS_ON_DISK_MAX),
         });
         let mut publishers = Vec::new();
-        let mut local_sources = Vec::new();
-        for (source, file) in opened.dirs {
-            let source = Arc::new(source);
-            let begin = |file| Publisher::new(Arc::clone(&source), file, Arc::clone(&catalogue));
+        let mut data_dirs = Vec::new();
+        for (data_dir, file) in opened.dirs {
+            let data_dir = Arc::new(data_dir);
+            let begin = |file| Publisher::new(Arc::clone(&data_dir), file, Arc::clone(&catalogue));
             publishers.extend(file.map(begin));
-            local_sources.push(source);
+            data_dirs.push(data_dir);
         }
         if access == Access::Own {
             let (publishers, targets) = publishers.into_iter().unzip();
             tasks.start(LoopWork { shared: Arc::clone(&shared), targets, wakeup }, publishers);
         }
-        for source in &local_sources {
-            tasks.spawn(recheck::settle(Arc::clone(&shared), Arc::clone(source)));
+        for data_dir in &data_dirs {
+            tasks.spawn(recheck::settle(Arc::clone(&shared), Arc::clone(data_dir)));
         }
-        let inner = Inner { catalogue, shared, sources: local_sources, tasks, names, access };
+        let inner = Inner { catalogue, shared, data_dirs, tasks, names, access };
         Ok(DataManagerImpl { inner: Arc::new(inner) })
     }
 
@@ -427,7 +427,7 @@ impl DataManagerImpl {
         self.check_open()?;
         let (reporter, verification) = verify::verification();
         let shared = Arc::clone(&self.inner.shared);
-        self.inner.tasks.spawn(verification::verify(shared, self.inner.sources.clone(), what, reporter));
+        self.inner.tasks.spawn(verification::verify(shared, self.inner.data_dirs.clone(), what, reporter));
         Ok(verification)
     }
 
@@ -493,7 +493,7 @@ impl Default for DataManagerImpl {
 
 impl fmt::Debug for DataManagerImpl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let dirs: Vec<&Path> = self.inner.sources.iter().map(|source| source.disk.root()).collect();
+        let dirs: Vec<&Path> = self.inner.data_dirs.iter().map(|data_dir| data_dir.disk.root()).collect();
         f.debug_struct("DataManagerImpl").field("data_dirs", &dirs).finish_non_exhaustive()
     }
 }

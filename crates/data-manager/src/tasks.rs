@@ -94,13 +94,13 @@ impl TasksManager {
         let (stop, extras) = (self.stop.clone(), Arc::clone(&self.extras));
         let (running, ended) = mpsc::sync_channel(0);
         let main = self.handle.spawn(async move {
-            let sources: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.source)).collect();
+            let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
             run(work, publishers, stop).await;
             let mut extras = std::mem::take(&mut *lock(&extras));
             while extras.join_next().await.is_some() {}
             // Nothing writes to the directories any more, so other processes may open them.
-            for source in &sources {
-                source.release();
+            for data_dir in &data_dirs {
+                data_dir.release();
             }
             drop(running);
         });
@@ -215,10 +215,10 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
 
 fn read_space(work: &LoopWork) {
     for target in &work.targets {
-        let (source, catalogue) = (&target.source, &work.shared.catalogue);
-        match blocking(|| source.disk.space()) {
+        let (data_dir, catalogue) = (&target.data_dir, &work.shared.catalogue);
+        match blocking(|| data_dir.disk.space()) {
             Ok(space) => {
-                catalogue.change(|state, effects| state.disks.set_free(source.dir, space.free, effects));
+                catalogue.change(|state, effects| state.disks.set_free(data_dir.dir, space.free, effects));
             }
             Err(error) => tracing::warn!(%error, "the free space is not known"),
         }

@@ -10,7 +10,8 @@
 //! 4. *Ended*: the leader returns the store, and wakes everybody who waits for the round. It also wakes one of those who
 //!    wait for the next round, to lead that. If only tickets wait, the log's own thread leads.
 //!
-//! The queue has the only lock. Nothing is written, synced, woken or called while it is held.
+//! The queue has the only lock. A round writes, syncs and wakes without it. Only `inspect` calls other code
+//! under the lock, and a log that is closed syncs `tail` that way.
 
 mod queue;
 mod round;

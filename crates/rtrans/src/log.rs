@@ -155,7 +155,8 @@ impl Log {
     /// # Errors
     /// [`Error::TooLarge`]. [`Error::DiskFull`] and [`Error::NoHandles`], after which the log is as before.
     /// [`Error::Poisoned`] if a write or a sync has failed, now or earlier: the record may or may not be there after the
-    /// next start.
+    /// next start. [`Error::Full`] if the options refuse to wait for room. [`Error::Closed`] after the log was closed.
+    /// [`Error::Replaced`] and [`Error::Locked`] if this writer has lost the log.
     pub fn append(&self, type_no: TypeNo, bytes: &[u8]) -> Result<TransId, Error> {
         self.append_at(self.inner.commit.options.level, type_no, bytes).map(|ack| ack.id)
     }

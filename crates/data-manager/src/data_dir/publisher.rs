@@ -17,7 +17,7 @@ use crate::data_dir::index::journal::JournalEntry;
 use crate::data_dir::index::{CatalogueFile, Hidden, Record};
 use crate::data_dir::lease_file::{self, LeaseFault};
 use crate::data_dir::manifest::{Manifest, ManifestFile};
-use crate::data_dir::{LocalDataSource, SINGLE_SYNCS_MAX, faults, layout};
+use crate::data_dir::{OpenDir, SINGLE_SYNCS_MAX, faults, layout};
 use crate::download::job::Job;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::error::{Error, ErrorKind};
@@ -29,7 +29,7 @@ const QUEUE_MAX: usize = 256;
 /// A data directory and its publisher.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
-    pub(crate) source: Arc<LocalDataSource>,
+    pub(crate) data_dir: Arc<OpenDir>,
     /// Sends work to the publisher. An error means that the publisher has ended.
     pub(crate) publisher: mpsc::Sender<Work>,
 }
@@ -56,7 +56,7 @@ pub(crate) enum Work {
 /// The publisher of one data directory.
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    source: Arc<LocalDataSource>,
+    data_dir: Arc<OpenDir>,
     file: CatalogueFile,
     names: HiddenNames,
     catalogue: Arc<DataCatalogue>,
@@ -78,18 +78,18 @@ struct Item {
 
 impl Publisher {
     pub(crate) fn new(
-        source: Arc<LocalDataSource>,
+        data_dir: Arc<OpenDir>,
         file: CatalogueFile,
         catalogue: Arc<DataCatalogue>,
     ) -> (Publisher, Target) {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let hidden = catalogue
-            .read(|state| state.hidden(source.dir))
+            .read(|state| state.hidden(data_dir.dir))
             .into_iter()
             .filter(|(record, why)| is_passed_over(record, *why));
-        let names = HiddenNames::begin(&source.disk, hidden.map(|(record, _)| record.id).collect());
-        let target = Target { source: Arc::clone(&source), publisher: sender };
-        (Publisher { source, file, names, catalogue, receiver, poison: None }, target)
+        let names = HiddenNames::begin(&data_dir.disk, hidden.map(|(record, _)| record.id).collect());
+        let target = Target { data_dir: Arc::clone(&data_dir), publisher: sender };
+        (Publisher { data_dir, file, names, catalogue, receiver, poison: None }, target)
     }
 
     /// Runs until all senders were dropped.
@@ -109,7 +109,7 @@ impl Publisher {
         let mut rests = Vec::new();
         self.names.catch_up();
         if self.poison.is_none()
-            && let Err(lost) = self.source.expect_owned()
+            && let Err(lost) = self.data_dir.expect_owned()
         {
             self.poisoned("looking for the data directory", &lost);
         }
@@ -144,8 +144,8 @@ impl Publisher {
 
     fn poisoned(&mut self, what: &str, error: &dyn Display) -> String {
         let reason = format!("{what}: {error}");
-        tracing::error!(data_dir = %self.source.disk.root().display(), %reason, "no more writes until restart");
-        self.catalogue.poison(self.source.dir, &reason);
+        tracing::error!(data_dir = %self.data_dir.disk.root().display(), %reason, "no more writes until restart");
+        self.catalogue.poison(self.data_dir.dir, &reason);
         self.poison = Some(reason.clone());
         reason
     }
@@ -163,7 +163,7 @@ impl Publisher {
     /// After a failed sync nothing is written. A caller that waits for a deletion gets an error from
     /// [`wait_gone`](crate::data_manager::DataManagerImpl::wait_gone), which checks for this.
     fn note(&mut self, intents: &[Intent]) {
-        let is_mine = |intent: &&Intent| intent.record.dir == self.source.dir;
+        let is_mine = |intent: &&Intent| intent.record.dir == self.data_dir.dir;
         let mine: Vec<Intent> = intents.iter().filter(is_mine).cloned().collect();
         for Intent { record, hidden } in &mine {
             match hidden {
@@ -195,7 +195,7 @@ impl Publisher {
     /// Writes or removes the file of a lease, durably.
     fn write_lease(&mut self, lease: &LeaseWork) -> Result<(), (ErrorKind, String)> {
         self.expect_healthy().map_err(|reason| (ErrorKind::Io, reason))?;
-        let disk = &self.source.disk;
+        let disk = &self.data_dir.disk;
         let written = match &lease.bytes {
             Some(bytes) => lease_file::write(disk, &lease.name, bytes),
             None => lease_file::remove(disk, &lease.name),
@@ -215,7 +215,7 @@ impl Publisher {
     /// deleted, half a chunk would be left.
     fn forget(&mut self, gone: Vec<(Record, oneshot::Sender<bool>)>) {
         if self.poison.is_none() {
-            let disk = &self.source.disk;
+            let disk = &self.data_dir.disk;
             let places = [layout::TRASH, layout::QUARANTINE];
             if let Err(error) = places.iter().try_for_each(|place| disk.sync_dir(Path::new(place))) {
                 self.poisoned("syncing the directory of removed chunks", &error);
@@ -225,7 +225,7 @@ impl Publisher {
             let is_durable = self.poison.is_none();
             if is_durable {
                 self.names.set(record.id, false);
-                self.source.tidy_parents(&record);
+                self.data_dir.tidy_parents(&record);
                 // This needs no sync. If it is lost, the next start looks for the directory and does not find
                 // it.
                 if let Err(error) = self.file.append([JournalEntry::Gone(record.id)]) {
@@ -242,7 +242,7 @@ impl Publisher {
             return;
         }
         let snapshot = self.catalogue.visible.load();
-        let dir = self.source.dir;
+        let dir = self.data_dir.dir;
         let mut ready: Vec<&Arc<ReadyChunk>> =
             snapshot.iter().filter(|ready_chunk| ready_chunk.dir() == dir).collect();
         ready.sort_by_key(|ready_chunk| ready_chunk.order());
@@ -281,7 +281,7 @@ impl Publisher {
         }
         let syncs: usize = items.iter().map(|(item, _)| item.job.files.len() + 6).sum();
         let is_bulk = syncs > SINGLE_SYNCS_MAX && host::sync_all_tells_failures();
-        let synced = if is_bulk { self.source.disk.sync_all() } else { self.sync_staged(&items) };
+        let synced = if is_bulk { self.data_dir.disk.sync_all() } else { self.sync_staged(&items) };
         if let Err(error) = synced {
             let reason = self.poisoned("syncing staged files", &error);
             fail_all(items, &DownloadError::new(DownloadErrorKind::Disk, reason));
@@ -301,7 +301,7 @@ impl Publisher {
                 Err(error) => drop(reply.send(Err(not_moved(&item.target, &error)))),
             }
         }
-        let disk = &self.source.disk;
+        let disk = &self.data_dir.disk;
         let synced = if is_bulk { disk.sync_all() } else { sync_parents(disk, &moved) };
         if let Err(error) = synced {
             let reason = self.poisoned("syncing the directory of a published chunk", &error);
@@ -319,10 +319,10 @@ impl Publisher {
 
     fn rename(&self, item: &Item) -> io::Result<()> {
         let staged = &item.job.staging.path;
-        match self.source.disk.rename(staged, &item.target) {
+        match self.data_dir.disk.rename(staged, &item.target) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 // For instance, what is left of the chunk that this one replaces.
-                self.source.replace(&item.record.id, staged, &item.target)
+                self.data_dir.replace(&item.record.id, staged, &item.target)
             }
             renamed => renamed,
         }
@@ -330,7 +330,7 @@ impl Publisher {
 
     /// Writes the manifest next to the staged files, and creates the directories above the chunk's place.
     fn prepare(&self, job: Arc<Job>, parents: &mut HashSet<PathBuf>) -> io::Result<Item> {
-        let disk = &self.source.disk;
+        let disk = &self.data_dir.disk;
         let manifest = manifest_of(&job)?;
         let manifest_path = job.staging.path.join(layout::MANIFEST);
         let file = match disk.create_file(&manifest_path) {
@@ -342,16 +342,16 @@ impl Publisher {
         file.write_all_at(&manifest.encode(), 0)?;
         let mut files = job.staging.files()?;
         files.push(file);
-        let replaced = self.catalogue.read(|state| state.replaced(&manifest.id, self.source.dir));
+        let replaced = self.catalogue.read(|state| state.replaced(&manifest.id, self.data_dir.dir));
         let sequence = replaced.unwrap_or_else(|| self.catalogue.change(|state, _| state.next_sequence()));
-        let record = manifest.record(self.source.dir, sequence);
+        let record = manifest.record(self.data_dir.dir, sequence);
         let target = record.path();
         make_parents(disk, &target, parents)?;
         Ok(Item { job, record, target, files, is_replacing: replaced.is_some() })
     }
 
     fn sync_staged(&self, items: &[(Item, Reply)]) -> io::Result<()> {
-        let disk = &self.source.disk;
+        let disk = &self.data_dir.disk;
         let mut parents = BTreeSet::new();
         for (item, _) in items {
             item.files.iter().try_for_each(File::sync)?;

@@ -17,7 +17,7 @@ use crate::data_dir::manifest::{Manifest, ManifestFile};
 use crate::data_dir::publisher::Target;
 use crate::data_dir::scan::{self, Candidate, Seen, Walk};
 use crate::data_dir::verification::read_back;
-use crate::data_dir::{LocalDataSource, faults};
+use crate::data_dir::{OpenDir, faults};
 use crate::download::job::Shared;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::tasks::blocking;
@@ -26,17 +26,17 @@ use crate::tasks::blocking;
 const STEP_DIRECTORIES: usize = 64;
 
 /// Empties the trash after a start, and compares the catalogue with the directories.
-pub(crate) async fn settle(shared: Arc<Shared>, source: Arc<LocalDataSource>) {
-    if source.is_owned()
-        && let Err(error) = blocking(|| source.empty_trash())
+pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
+    if data_dir.is_owned()
+        && let Err(error) = blocking(|| data_dir.empty_trash())
     {
         tracing::warn!(%error, "the trash could not be emptied; the next start tries again");
     }
     // If the hold is closed right after its start, it waits only for the work up to here.
     tokio::task::yield_now().await;
-    find_missing(&shared, &source).await;
-    if !source.has_seen_all
-        && let Err(error) = find_unknown(&shared, &source).await
+    find_missing(&shared, &data_dir).await;
+    if !data_dir.has_seen_all
+        && let Err(error) = find_unknown(&shared, &data_dir).await
     {
         tracing::warn!(%error, "the data directory could not be walked to its end");
     }
@@ -47,29 +47,29 @@ pub(crate) async fn settle(shared: Arc<Shared>, source: Arc<LocalDataSource>) {
 }
 
 /// Reports chunks of the catalogue whose directories are missing or wrong.
-async fn find_missing(shared: &Shared, source: &LocalDataSource) {
-    if source.has_looked {
+async fn find_missing(shared: &Shared, data_dir: &OpenDir) {
+    if data_dir.has_looked {
         return;
     }
     let snapshot = shared.catalogue.visible.load();
     // Chunks that follow each other are next to each other on most disks.
     let datasets = sorted(snapshot.datasets());
     let chunks = datasets.iter().flat_map(|dataset| snapshot.overlapping(dataset, 0..u64::MAX));
-    let here = chunks.filter(|ready_chunk| ready_chunk.dir() == source.dir);
+    let here = chunks.filter(|ready_chunk| ready_chunk.dir() == data_dir.dir);
     let ids: Vec<ChunkId> = here.map(|ready_chunk| ready_chunk.id).collect();
     drop(snapshot);
     for step in ids.chunks(STEP_DIRECTORIES) {
         blocking(|| {
             for id in step {
                 let Some(pin) = shared.catalogue.get(id) else { continue };
-                let Err(error) = scan::check(&source.disk, &pin.ready_chunk().record()) else { continue };
+                let Err(error) = scan::check(&data_dir.disk, &pin.ready_chunk().record()) else { continue };
                 // The next verification no longer finds the chunk, so its damage is remembered for it. This
                 // comes first, so that the chunk is always either visible or about to be reported.
                 if faults::is_damage(&error) {
-                    source.note_damage(*id, error.to_string());
+                    data_dir.note_damage(*id, error.to_string());
                 }
-                if !report(shared, source, pin.ready_chunk(), &error) {
-                    source.take_damage(|noted| noted == id);
+                if !report(shared, data_dir, pin.ready_chunk(), &error) {
+                    data_dir.take_damage(|noted| noted == id);
                 }
             }
         });
@@ -83,7 +83,7 @@ pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away
     for step in away.chunks(STEP_DIRECTORIES) {
         for away in step {
             if let Some(target) = targets.get(usize::from(away.record.dir)) {
-                recheck(&shared, &target.source, away).await;
+                recheck(&shared, &target.data_dir, away).await;
             }
         }
         tokio::task::yield_now().await;
@@ -93,11 +93,11 @@ pub(crate) async fn recheck_away(shared: Arc<Shared>, targets: Vec<Target>, away
 
 /// Checks whether a hidden chunk is complete and undamaged. A damaged chunk is downloaded again if its source
 /// is known.
-pub(crate) async fn recheck(shared: &Shared, source: &LocalDataSource, away: &HiddenCopy) {
+pub(crate) async fn recheck(shared: &Shared, data_dir: &OpenDir, away: &HiddenCopy) {
     let record = &away.record;
     let seen = match away.fault {
-        Some(Fault::Unreadable | Fault::Damaged) => read_back(source, record).await,
-        Some(Fault::Missing) | None => blocking(|| scan::check(&source.disk, record)),
+        Some(Fault::Unreadable | Fault::Damaged) => read_back(data_dir, record).await,
+        Some(Fault::Missing) | None => blocking(|| scan::check(&data_dir.disk, record)),
     };
     match seen {
         Ok(()) => {
@@ -105,7 +105,7 @@ pub(crate) async fn recheck(shared: &Shared, source: &LocalDataSource, away: &Hi
             shared.catalogue.change(|state, effects| state.came_back(record.clone(), effects));
         }
         Err(error) if away.fault == Some(Fault::Damaged) && faults::is_damage(&error) => {
-            let again = wanted_again(source, record);
+            let again = wanted_again(data_dir, record);
             shared.catalogue.change(|state, effects| state.still_damaged(record.id, again, effects));
         }
         Err(_) => {}
@@ -113,11 +113,11 @@ pub(crate) async fn recheck(shared: &Shared, source: &LocalDataSource, away: &Hi
 }
 
 /// Checks the directories that are in a chunk's place but not in the catalogue.
-async fn find_unknown(shared: &Shared, source: &LocalDataSource) -> io::Result<()> {
-    let mut walk = blocking(|| Walk::begin(&source.disk))?;
+async fn find_unknown(shared: &Shared, data_dir: &OpenDir) -> io::Result<()> {
+    let mut walk = blocking(|| Walk::begin(&data_dir.disk))?;
     let mut judge_next = || {
         let Some(candidate) = walk.next() else { return false };
-        if let Err(error) = judge(shared, source, &candidate) {
+        if let Err(error) = judge(shared, data_dir, &candidate) {
             tracing::warn!(path = %candidate.path.display(), %error, "an unknown directory could not be judged; the next start tries again");
         }
         true
@@ -128,12 +128,12 @@ async fn find_unknown(shared: &Shared, source: &LocalDataSource) -> io::Result<(
     Ok(())
 }
 
-fn judge(shared: &Shared, source: &LocalDataSource, candidate: &Candidate) -> io::Result<()> {
+fn judge(shared: &Shared, data_dir: &OpenDir, candidate: &Candidate) -> io::Result<()> {
     let id = candidate.id;
     if shared.catalogue.is_known(&id) {
         return Ok(());
     }
-    match scan::look(&source.disk, source.dir, candidate) {
+    match scan::look(&data_dir.disk, data_dir.dir, candidate) {
         // The catalogue does not know this chunk, because the index was lost or somebody put the chunk here.
         // Or the chunk was published or removed during this check. Therefore its id is reserved, and the
         // directory is checked again while nothing can publish or remove it.
@@ -142,7 +142,7 @@ fn judge(shared: &Shared, source: &LocalDataSource, candidate: &Candidate) -> io
             else {
                 return Ok(());
             };
-            let judged = judge_alone(source, candidate);
+            let judged = judge_alone(data_dir, candidate);
             let found = judged.as_ref().ok().and_then(Option::clone);
             shared.catalogue.change(|state, effects| state.judged((id, task), found, effects));
             judged.map(drop)
@@ -153,12 +153,12 @@ fn judge(shared: &Shared, source: &LocalDataSource, candidate: &Candidate) -> io
 
 /// Moves a damaged directory to quarantine, or returns the record of a complete chunk. The caller has
 /// reserved the id.
-fn judge_alone(source: &LocalDataSource, candidate: &Candidate) -> io::Result<Option<Record>> {
-    match scan::look(&source.disk, source.dir, candidate) {
+fn judge_alone(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<Record>> {
+    match scan::look(&data_dir.disk, data_dir.dir, candidate) {
         Seen::Chunk(record) => Ok(Some(record)),
-        Seen::Damaged(reason) if source.is_owned() => {
+        Seen::Damaged(reason) if data_dir.is_owned() => {
             tracing::warn!(chunk = hex_id(&candidate.id), %reason, "a damaged directory in a chunk's place is put aside");
-            source.put_aside(&candidate.id, &candidate.path).map(|()| None)
+            data_dir.put_aside(&candidate.id, &candidate.path).map(|()| None)
         }
         Seen::Damaged(_) | Seen::Other => Ok(None),
     }
@@ -167,7 +167,7 @@ fn judge_alone(source: &LocalDataSource, candidate: &Candidate) -> io::Result<Op
 /// Reports a chunk as damaged or away, if that is what the error means. Returns whether this was new.
 pub(crate) fn report(
     shared: &Shared,
-    source: &LocalDataSource,
+    data_dir: &OpenDir,
     ready_chunk: &Arc<ReadyChunk>,
     error: &io::Error,
 ) -> bool {
@@ -177,7 +177,7 @@ pub(crate) fn report(
         return false;
     }
     let reason = error.to_string();
-    let again = wanted_again(source, &record);
+    let again = wanted_again(data_dir, &record);
     let refetch = again.is_some();
     let told = reason.clone();
     let (is_news, what) = if faults::is_proof(error) {
@@ -186,7 +186,7 @@ pub(crate) fn report(
         (is_news, "a chunk is damaged")
     } else {
         // If the lengths are right, only the contents could not be read.
-        let is_whole = scan::check(&source.disk, &record).is_ok();
+        let is_whole = scan::check(&data_dir.disk, &record).is_ok();
         let why = (told, if is_whole { Fault::Unreadable } else { Fault::Missing });
         let is_news =
             shared.catalogue.change(|state, effects| state.went_away(record.id, why, again, effects));
@@ -199,12 +199,12 @@ pub(crate) fn report(
 }
 
 /// Returns a descriptor of the chunk from its manifest, with the digests of what was published.
-fn wanted_again(source: &LocalDataSource, record: &Record) -> Option<Wanted> {
+fn wanted_again(data_dir: &OpenDir, record: &Record) -> Option<Wanted> {
     // In another program's chunk, a file with this name is not our manifest and may contain anything.
     if record.foreign_path.is_some() {
         return None;
     }
-    let manifest = Manifest::read(&source.disk, &record.path()).ok()?;
+    let manifest = Manifest::read(&data_dir.disk, &record.path()).ok()?;
     let spec = |file: &ManifestFile| {
         Some(FileSpec {
             name: file.name.clone(),

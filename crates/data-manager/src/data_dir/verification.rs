@@ -12,7 +12,7 @@ use crate::catalogue::{State, sorted};
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::Record;
 use crate::data_dir::manifest::Manifest;
-use crate::data_dir::{LocalDataSource, faults, recheck, scan};
+use crate::data_dir::{OpenDir, faults, recheck, scan};
 use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, file_sum, segment_count, segment_len};
 use crate::download::bandwidth::Bandwidth;
 use crate::download::job::Shared;
@@ -21,7 +21,7 @@ use crate::verify::{Depth, Reporter, Verify, VerifyProgress, VerifyReport};
 
 pub(crate) async fn verify(
     shared: Arc<Shared>,
-    sources: Vec<Arc<LocalDataSource>>,
+    data_dirs: Vec<Arc<OpenDir>>,
     what: Verify,
     reporter: Reporter,
 ) {
@@ -49,10 +49,10 @@ pub(crate) async fn verify(
     let mut ended = 0u64;
     for (id, bytes) in sizes {
         if let Some(pin) = shared.catalogue.get(&id)
-            && let Some(source) = sources.get(usize::from(pin.ready_chunk().dir()))
-            && let Err(error) = verify_chunk(source, &pin.ready_chunk().record(), reading, &mut found).await
+            && let Some(data_dir) = data_dirs.get(usize::from(pin.ready_chunk().dir()))
+            && let Err(error) = verify_chunk(data_dir, &pin.ready_chunk().record(), reading, &mut found).await
         {
-            recheck::report(&shared, source, pin.ready_chunk(), &error);
+            recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
             // This is also reported if the scan after the start has found the damage first.
             if faults::is_damage(&error) {
                 found.damaged.push((id, error.to_string()));
@@ -67,11 +67,11 @@ pub(crate) async fn verify(
     }
     // Chunks that were damaged when the last run ended may not have been checked yet.
     for away in shared.catalogue.read(State::unhealed).1 {
-        if let Some(source) = sources.get(usize::from(away.record.dir)) {
-            recheck::recheck(&shared, source, &away).await;
+        if let Some(data_dir) = data_dirs.get(usize::from(away.record.dir)) {
+            recheck::recheck(&shared, data_dir, &away).await;
         }
     }
-    let noted = sources.iter().flat_map(|source| source.take_damage(|id| is_all || asked.contains(id)));
+    let noted = data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || asked.contains(id)));
     let unhealed =
         shared.catalogue.read(State::unhealed).0.into_iter().filter(|id| is_all || asked.contains(id));
     let unhealed = unhealed.map(|id| (id, "found damaged before, and not healed since".to_string()));
@@ -90,20 +90,20 @@ struct Reading<'a> {
 }
 
 /// Checks that a chunk has the bytes that were published. Without digests, only the lengths are checked.
-pub(crate) async fn read_back(source: &LocalDataSource, record: &Record) -> io::Result<()> {
+pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result<()> {
     let (rate, progress) = (Bandwidth::new(None), watch::Sender::default());
     let reading = Reading { depth: Depth::Digests, rate: &rate, progress: &progress };
-    verify_chunk(source, record, reading, &mut VerifyReport::default()).await
+    verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
 }
 
 /// Checks that a chunk is what was published, as thoroughly as `reading` says.
 async fn verify_chunk(
-    source: &LocalDataSource,
+    data_dir: &OpenDir,
     record: &Record,
     reading: Reading<'_>,
     found: &mut VerifyReport,
 ) -> io::Result<()> {
-    blocking(|| scan::check(&source.disk, record))?;
+    blocking(|| scan::check(&data_dir.disk, record))?;
     if record.foreign_path.is_some() {
         found.without_digest += 1;
         return Ok(());
@@ -114,10 +114,10 @@ async fn verify_chunk(
         tokio::task::yield_now().await;
         return Ok(());
     }
-    let manifest = blocking(|| Manifest::read(&source.disk, &record.path()))?;
+    let manifest = blocking(|| Manifest::read(&data_dir.disk, &record.path()))?;
     let path = record.path();
     for file in &manifest.files {
-        let opened = blocking(|| source.disk.open_file(&path.join(&file.name)))?;
+        let opened = blocking(|| data_dir.disk.open_file(&path.join(&file.name)))?;
         let algorithm = file.sum.algorithm();
         let mut sums = Vec::new();
         for segment in 0..segment_count(file.size) {

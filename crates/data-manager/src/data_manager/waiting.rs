@@ -146,7 +146,7 @@ impl DataManagerImpl {
     pub fn wait_looked(&self, time: Duration) -> bool {
         let is_through = |catalogue: &DataCatalogue| {
             let settled_dirs = catalogue.read(|state| state.settled_dirs);
-            (settled_dirs >= self.inner.sources.len()).then_some(())
+            (settled_dirs >= self.inner.data_dirs.len()).then_some(())
         };
         self.inner.catalogue.wait_for(time, is_through).is_some()
     }

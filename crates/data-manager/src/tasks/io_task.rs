@@ -51,7 +51,7 @@ pub(crate) async fn remove(shared: Arc<Shared>, targets: Vec<Target>, removal: R
 /// Deletes staged parts that are no longer wanted.
 pub(crate) async fn discard(shared: Arc<Shared>, target: Target, task: u64, id: ChunkId) {
     let discard = async {
-        if let Err(error) = blocking(|| staging::discard(&target.source.disk, &id)) {
+        if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed; the next start tries again");
         }
     };
@@ -95,7 +95,7 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
     let is_barren = error.is_refusal() && staged_bytes == Some(0);
     if is_barren || !error.keeps_staged() {
         // After a failed sync the page cache may show data that is not on the disk.
-        if let Err(error) = blocking(|| staging::discard(&target.source.disk, &id)) {
+        if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
             tracing::warn!(%error, "staged parts could not be removed");
         }
         staged_bytes = None;
@@ -111,7 +111,7 @@ fn stage(shared: &Arc<Shared>, target: &Target, order: Order) -> Result<Arc<Job>
     if let Some(rest) = shared.rests_for(chunk).filter(|_| !is_all_staged) {
         return Err(DownloadError::closed("its source", rest));
     }
-    let opened = Staging::open(&target.source.disk, chunk, &order.cancel);
+    let opened = Staging::open(&target.data_dir.disk, chunk, &order.cancel);
     let (staging, plans) =
         opened.map_err(|error| DownloadError::disk("opening the staging directory", &error))?;
     if order.cancel.is_cancelled() {
@@ -129,7 +129,7 @@ async fn fetch_and_publish(job: &Arc<Job>, target: &Target) -> Result<()> {
     published.await.unwrap_or_else(|_| {
         // Publishers outlive all tasks, unless they panic.
         let reason = "its publisher has panicked";
-        job.shared.catalogue.poison(target.source.dir, reason);
+        job.shared.catalogue.poison(target.data_dir.dir, reason);
         Err(DownloadError::new(DownloadErrorKind::Panicked, reason))
     })
 }
@@ -138,15 +138,15 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
     let Removal { task, record, why, elsewhere } = removal;
     let catalogue = &shared.catalogue;
     let Some(home) = targets.get(usize::from(record.dir)) else { return };
-    if *why == Hidden::Damaged && read_back(&home.source, record).await.is_ok() {
+    if *why == Hidden::Damaged && read_back(&home.data_dir, record).await.is_ok() {
         // The right files have been put there in the meantime.
         return catalogue.change(|state, effects| state.sound_after_all(*task, record.clone(), effects));
     }
     // The next start would treat a copy in another directory as a new chunk. Copies are removed first: while
     // the chunk itself exists, the next start knows that it is to be removed.
-    let copies = targets.iter().filter(|target| elsewhere.contains(&target.source.dir));
+    let copies = targets.iter().filter(|target| elsewhere.contains(&target.data_dir.dir));
     for target in copies.filter(|_| *why == Hidden::Unwanted) {
-        let copy = Record { dir: target.source.dir, ..record.clone() };
+        let copy = Record { dir: target.data_dir.dir, ..record.clone() };
         if let Err(error) = remove_from(shared, target, &copy, *why, false).await {
             tracing::warn!(%error, "a copy of a removed chunk stays, and is a chunk again at the next start");
         }
@@ -178,14 +178,14 @@ async fn remove_from(
     why: Hidden,
     is_known: bool,
 ) -> std::io::Result<()> {
-    let aside = in_turn(shared, || target.source.move_away(record, why)).await?;
+    let aside = in_turn(shared, || target.data_dir.move_away(record, why)).await?;
     if !is_known {
         if aside.is_none() {
             return Ok(());
         }
         // No record says that this copy is to be removed. Without the sync, a crash could undo the move, and
         // the next start would not repeat it.
-        blocking(|| target.source.sync_above(record))?;
+        blocking(|| target.data_dir.sync_above(record))?;
     }
     // This must be in the journal before the id is free again, so that the record of a new publication
     // follows it.
@@ -195,7 +195,7 @@ async fn remove_from(
     if let Some(aside) = aside
         && is_durable
         && why == Hidden::Unwanted
-        && let Err(error) = in_turn(shared, || target.source.disk.remove_tree(&aside)).await
+        && let Err(error) = in_turn(shared, || target.data_dir.disk.remove_tree(&aside)).await
     {
         tracing::warn!(%error, "a removed chunk's files stay in the trash until the next start");
     }

@@ -1,5 +1,4 @@
-//! `Queue`: the state that callers share, with the records of the next round. One lock protects it, and is held for
-//! work in memory only.
+//! `Queue`: the state that callers share, with the records of the next round. One lock protects it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
