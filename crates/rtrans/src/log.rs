@@ -240,6 +240,16 @@ impl Log {
         self.inner.reader.last()
     }
 
+    /// As [`Reader::first_id`].
+    pub fn first_id(&self) -> TransId {
+        self.inner.reader.first_id()
+    }
+
+    /// As [`Reader::next_id`].
+    pub fn next_id(&self) -> TransId {
+        self.inner.reader.next_id()
+    }
+
     /// As [`Reader::read`].
     pub fn read(&self, id: TransId) -> Result<Option<Record>, Error> {
         self.inner.reader.read(id)

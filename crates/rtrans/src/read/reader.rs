@@ -100,6 +100,19 @@ impl Reader {
         self.last_seen()
     }
 
+    /// Returns the id of the first record that is left. If there are no records, it is the id of the next one.
+    pub fn first_id(&self) -> TransId {
+        TransId::new(self.segments.bounds().0).unwrap_or(TransId::FIRST)
+    }
+
+    /// Returns the id after the last readable record, also if a trim has removed that record. It refreshes as
+    /// [`Reader::last`] does.
+    pub fn next_id(&self) -> TransId {
+        // If this fails, the records that are already readable count.
+        drop(self.refresh());
+        TransId::new(self.segments.bounds().1).unwrap_or(TransId::FIRST)
+    }
+
     pub(crate) fn last_seen(&self) -> Option<TransId> {
         let (first, next) = self.segments.bounds();
         TransId::new(next.saturating_sub(1)).filter(|_| first < next)
