@@ -26,6 +26,7 @@ mod error;
 mod manifest;
 mod place;
 mod remote_place;
+mod roles;
 mod same_log;
 mod store;
 
@@ -35,5 +36,6 @@ pub use manifest::{ChunkId, FileEntry, FileKind, Manifest};
 /// The library whose clients [`Store::of_client`] takes.
 pub use object_store;
 pub use place::{Copies, Created, Dated, Place};
+pub use roles::{Role, is_sealer, open_consumer, register, slowest_relay};
 pub use same_log::{Origin, compare_log, record_digest};
 pub use store::{Checked, Reach, Store, missing_dir};

@@ -2,8 +2,10 @@
 
 pub(crate) mod consumer;
 pub(crate) mod follow;
+mod history;
 pub(crate) mod positions;
 pub(crate) mod read_only;
 pub(crate) mod reader;
 pub(crate) mod record;
+pub(crate) mod roles;
 pub(crate) mod scan;

@@ -81,7 +81,7 @@ mod why;
 pub use async_sealer::AsyncSealer;
 pub use chunk_store::{
     Checked, ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Place, Store,
-    compare_log, object_store,
+    compare_log, is_sealer, object_store,
 };
 pub use column::{Column, ColumnKind, Decimal};
 pub use column_ranges::{Footers, ReadFooters};

@@ -13,6 +13,7 @@ use crate::parameters::METADATA;
 use crate::read::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
 use crate::read::reader::Reader;
+use crate::read::roles;
 use crate::tail_page::{Tail, TailPage};
 use crate::{format1, format2};
 
@@ -169,7 +170,7 @@ fn copy_positions(from: &Disk, to: &Disk) -> Result<(), Error> {
             positions::write(to, &name, position)?;
         }
     }
-    Ok(())
+    roles::copy(from, to)
 }
 
 /// Removes the files of a failed try.

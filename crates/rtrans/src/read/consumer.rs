@@ -10,6 +10,7 @@ use super::follow::Follow;
 use super::positions::{self, ConsumerName, TRANSID};
 use super::reader::Reader;
 use super::record::Record;
+use super::roles;
 use crate::append::Ticket;
 use crate::control::{Control, Position};
 use crate::error::Error;
@@ -136,6 +137,7 @@ impl Reader {
         let (known, _) = known(self, &name, false)?;
         let generation = known.generation.saturating_add(1);
         positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
+        roles::forget(disk, &name)?;
         Ok(true)
     }
 }

@@ -1,0 +1,96 @@
+//! The parts that read a log on its way into a store. Each is a consumer of the log before it reads, so that no
+//! trim removes a record that it still needs.
+
+use std::thread;
+use std::time::Duration;
+
+use rtrans::{Consumer, ConsumerStatus, Error, Reader};
+
+/// The name of a sealer whose plan names no other. Sealers of earlier versions took no role, and are only known
+/// by this name.
+const SEALER: &str = "sealer";
+const RELAY: &str = "relay";
+
+/// A program that registers a consumer has its lock for one sync. Others wait for this at most two seconds.
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
+const LOCK_TRIES: u32 = 100;
+
+/// What the position of a consumer means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The records up to it are in a store.
+    Sealer,
+    /// The records up to it are on other machines.
+    Relay,
+    /// The records up to it are in a hold.
+    Follower,
+}
+
+/// Opens a consumer. When this returns, trims wait for it, even if it has not read anything yet.
+///
+/// # Errors
+/// Those of [`Reader::consumer`].
+pub fn open_consumer(log: &Reader, name: &str, role: Role) -> Result<Consumer, Error> {
+    let mut tries = 1;
+    let mut consumer = loop {
+        match log.consumer(name) {
+            Err(Error::Locked { .. }) if tries < LOCK_TRIES && has_not_begun(log, name)? => {
+                thread::park_timeout(LOCK_PAUSE);
+                tries += 1;
+            }
+            opened => break opened?,
+        }
+    };
+    give_role(log, name, role)?;
+    if consumer.is_new() {
+        consumer.reset(None)?;
+    }
+    Ok(consumer)
+}
+
+/// Makes trims wait for a consumer that will read the log later, or that another process runs.
+///
+/// # Errors
+/// Those of [`Reader::consumer`].
+pub fn register(log: &Reader, name: &str, role: Role) -> Result<(), Error> {
+    let mut tries = 1;
+    while log.consumer_status(name)?.is_none() {
+        match log.consumer(name) {
+            Ok(mut consumer) if consumer.is_new() => consumer.reset(None)?,
+            Ok(_) => break,
+            Err(Error::Locked { .. }) if tries < LOCK_TRIES => thread::park_timeout(LOCK_PAUSE),
+            Err(error) => return Err(error),
+        }
+        tries += 1;
+    }
+    give_role(log, name, role)
+}
+
+/// Returns true if the consumer of this name is a sealer, so that the records up to its position are sealed.
+/// A consumer whose role cannot be read counts as one.
+pub fn is_sealer(log: &Reader, name: &str) -> bool {
+    name == SEALER
+        || log.consumers_in_role(SEALER).map_or(true, |all| all.iter().any(|sealer| sealer.name == name))
+}
+
+/// Returns the relay that is furthest behind, if the log has one. Only the records up to its position survive
+/// the loss of this machine, so only they may be sealed.
+///
+/// # Errors
+/// Those of [`Reader::consumers`].
+pub fn slowest_relay(log: &Reader) -> Result<Option<ConsumerStatus>, Error> {
+    Ok(log.consumers_in_role(RELAY)?.into_iter().min_by_key(|relay| relay.position))
+}
+
+fn has_not_begun(log: &Reader, name: &str) -> Result<bool, Error> {
+    Ok(log.consumer_status(name)?.is_none_or(|status| status.position.is_none()))
+}
+
+fn give_role(log: &Reader, name: &str, role: Role) -> Result<(), Error> {
+    match role {
+        Role::Sealer => log.give_role(name, SEALER),
+        Role::Relay => log.give_role(name, RELAY),
+        // No other part depends on what a hold has.
+        Role::Follower => Ok(()),
+    }
+}

@@ -1,0 +1,43 @@
+//! What a program needs to know of a log before it combines the log with other data: who reads it for what
+//! purpose, and on which timelines its records were written.
+
+use super::consumer::ConsumerStatus;
+use super::positions::ConsumerName;
+use super::reader::Reader;
+use super::roles;
+use crate::error::Error;
+use crate::ids::{Place, TransId};
+
+impl Reader {
+    /// Gives the consumer of this name a role, durably. A role is a word that tells other programs what the
+    /// consumer's position means. It ends when the consumer is removed.
+    ///
+    /// # Errors
+    /// [`Error::BadName`] if the name or the role is not a valid name of a consumer.
+    pub fn give_role(&self, name: &str, role: &str) -> Result<(), Error> {
+        roles::give(self.segments.disk(), &ConsumerName::new(name)?, &ConsumerName::new(role)?)
+    }
+
+    /// Returns the consumers that have this role.
+    ///
+    /// # Errors
+    /// Those of [`Reader::consumer_status`].
+    pub fn consumers_in_role(&self, role: &str) -> Result<Vec<ConsumerStatus>, Error> {
+        let names = roles::names(self.segments.disk(), &ConsumerName::new(role)?)?;
+        names.iter().filter_map(|name| self.consumer_status(name.as_str()).transpose()).collect()
+    }
+
+    /// Returns the place at which each timeline of the present records begins, oldest first. Trimmed records
+    /// count, and the last timeline may have no record yet. Records before the first place are older than all
+    /// timelines that the log remembers.
+    pub fn timelines(&self) -> Vec<Place> {
+        let mut starts: Vec<Place> = Vec::new();
+        for fork in &self.segments.timelines().get().forks {
+            let id = TransId::after(TransId::new(fork.after));
+            // A timeline replaces all those that began at the same record or a later one.
+            starts.truncate(starts.partition_point(|start| start.id < id));
+            starts.push(Place::new(id, fork.timeline));
+        }
+        starts
+    }
+}
