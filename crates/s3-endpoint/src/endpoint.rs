@@ -218,7 +218,11 @@ impl Endpoint {
         let host = (header(request.headers(), HOST), self.keys.is_some());
         let is_bucket = |name: &str| self.buckets.contains_key(name);
         let Some((name, call)) = request::read(request.method(), request.uri(), host, is_bucket)? else {
-            let listed = self.buckets.iter().filter(|(_, bucket)| bucket.shared.is_none());
+            let prefix = request::bucket_prefix(request.uri())?;
+            let listed = self
+                .buckets
+                .iter()
+                .filter(|(name, bucket)| bucket.shared.is_none() && name.starts_with(&prefix));
             return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
         };
         let bucket = self.buckets.get(&name).ok_or(Refusal::NO_BUCKET)?;

@@ -29,6 +29,14 @@ pub(crate) async fn object(
     // A key that is not a plain path, such as `folder/`, never names an object here.
     let key = call.key.as_str();
     let location = Path::parse(key).ok().filter(|path| path.as_ref() == key).ok_or(Refusal::NO_KEY)?;
+    // A condition that cannot be read must not count as met, and a part and a range cannot both be sent.
+    let is_unreadable = |name| headers.get(name).is_some_and(|value| value.to_str().is_err());
+    if is_unreadable(IF_MATCH)
+        || is_unreadable(IF_RANGE)
+        || (call.is_first_part && headers.contains_key(RANGE))
+    {
+        return Err(Refusal::BAD_ARGUMENT);
+    }
     let wanted = if call.is_first_part { Some(GetRange::Offset(0)) } else { range(header(headers, RANGE)) };
     let get = async |range: Option<GetRange>| {
         let mut extensions = Extensions::default();

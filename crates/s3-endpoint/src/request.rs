@@ -79,8 +79,7 @@ pub(crate) fn read(
     if !is_bucket(bucket) {
         return Err(Refusal::NO_BUCKET);
     }
-    // Forms write a blank as `+`, and a plus as `%2B`.
-    let query = Query(pairs(&uri.query().unwrap_or_default().replace('+', " "))?);
+    let query = Query::of(uri)?;
     let call = match key {
         "" if is_head => Call::Head,
         "" if query.get("location").is_some() => Call::Location,
@@ -89,6 +88,11 @@ pub(crate) fn read(
         key => Call::Object(ObjectCall { is_head, ..query.object(key, is_signed)? }),
     };
     Ok(Some((bucket.to_owned(), call)))
+}
+
+/// Returns how the names begin that a request for the list of buckets asks for.
+pub(crate) fn bucket_prefix(uri: &Uri) -> Result<String, Refusal> {
+    Ok(Query::of(uri)?.get("prefix").unwrap_or_default().to_owned())
 }
 
 /// Returns the bucket that a host names, as in `data.localhost`. Hosts other than this machine are refused: a
@@ -125,6 +129,23 @@ pub(crate) fn value_of<'a>(query: &'a [(String, String)], name: &str) -> Option<
 struct Query(Vec<(String, String)>);
 
 impl Query {
+    /// Fails if a name has two different values, because only one of them could count.
+    fn of(uri: &Uri) -> Result<Query, Refusal> {
+        // Forms write a blank as `+`, and a plus as `%2B`.
+        let pairs = pairs(&uri.query().unwrap_or_default().replace('+', " "))?;
+        let mut sorted: Vec<_> = pairs.iter().collect();
+        sorted.sort_unstable();
+        if sorted.windows(2).any(|two| matches!(two, [one, other] if one.0 == other.0 && one.1 != other.1)) {
+            return Err(Refusal::BAD_ARGUMENT);
+        }
+        Ok(Query(pairs))
+    }
+
+    /// Returns a value that is not empty. Clients send empty ones for options that they do not use.
+    fn given(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|value| !value.is_empty())
+    }
+
     fn get(&self, name: &str) -> Option<&str> {
         value_of(&self.0, name)
     }
@@ -145,8 +166,8 @@ impl Query {
         if !self.0.iter().all(is_known) {
             return Err(Refusal::NOT_IMPLEMENTED);
         }
-        let part = self.get("partNumber");
-        if part.is_some_and(|part| part != "1") {
+        let part = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case("partnumber"));
+        if part.is_some_and(|(_, part)| part != "1") {
             return Err(Refusal::NO_PART);
         }
         let headers = [
@@ -187,18 +208,31 @@ impl Query {
             "/" => true,
             _ => return Err(Refusal::OTHER_DELIMITER),
         };
-        let keys_max = match self.get("max-keys").filter(|text| !text.is_empty()) {
+        let keys_max = match self.given("max-keys") {
             Some(text) => text.parse().map_err(|_| Refusal::BAD_ARGUMENT)?,
             None => KEYS_MAX,
         };
-        let is_first_version = self.get("list-type") != Some("2");
+        let is_first_version = match self.given("list-type") {
+            None | Some("1") => true,
+            Some("2") => false,
+            Some(_) => return Err(Refusal::BAD_ARGUMENT),
+        };
+        // Each version has its own ways to say where a page begins. With one of the other version, the client
+        // would get the first page again and again.
+        let (own, others): (_, &[_]) = if is_first_version {
+            ("marker", &["start-after", "continuation-token"])
+        } else {
+            ("start-after", &["marker"])
+        };
+        let encoding = self.given("encoding-type");
+        if others.iter().any(|name| self.given(name).is_some()) || encoding.is_some_and(|name| name != "url")
+        {
+            return Err(Refusal::BAD_ARGUMENT);
+        }
         let token = self.get("continuation-token").filter(|_| !is_first_version);
-        let after = match token {
+        let after = match self.given("continuation-token") {
             Some(token) => key_of_token(token).ok_or(Refusal::BAD_ARGUMENT)?,
-            None => self
-                .get(if is_first_version { "marker" } else { "start-after" })
-                .unwrap_or_default()
-                .to_owned(),
+            None => self.get(own).unwrap_or_default().to_owned(),
         };
         Ok(List {
             prefix: self.get("prefix").unwrap_or_default().to_owned(),
@@ -206,7 +240,7 @@ impl Query {
             keys_max: keys_max.min(KEYS_MAX),
             after,
             token: token.map(str::to_owned),
-            encodes_keys: self.get("encoding-type") == Some("url"),
+            encodes_keys: encoding.is_some(),
             is_first_version,
         })
     }

@@ -92,15 +92,19 @@ impl Catalog {
             return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", what));
         }
         let access = self.access(&head.headers)?;
-        let query = head.uri.query().unwrap_or_default();
+        let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        // The protocol lets a server ignore the other parameters of these paths, such as those for pages.
+        let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
+        let parent = parent.map(|(_, parent)| parent.into_owned());
         let plain = |value: Value| Ok((value, None));
         match parts.as_slice() {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
-            // Namespaces are not nested.
-            ["namespaces"] if query.split('&').any(|pair| pair.len() > 7 && pair.starts_with("parent=")) => {
-                plain(json!({"namespaces": []}))
-            }
             ["namespaces"] => {
+                if let Some(parent) = parent {
+                    self.source(&parent).await?;
+                    // Namespaces are not nested.
+                    return plain(json!({"namespaces": []}));
+                }
                 let sources = self.sources(FIND_EVERY).await?;
                 plain(json!({"namespaces": sources.keys().map(|name| [name]).collect::<Vec<_>>()}))
             }
