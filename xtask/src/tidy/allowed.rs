@@ -551,6 +551,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "where the next line of the journal goes",
     },
     Allowed {
+        file: "crates/loghold/src/commands/serve/api/body.rs",
+        kinds: &[Clocks],
+        reason: "how long a client may take to send a body",
+    },
+    Allowed {
         file: "crates/loghold/src/commands/serve/api/mod.rs",
         kinds: &[Clocks, Locks, Spawns],
         reason: "looks at the hold beside the tasks that wait for connections; how often it looks while a page is open",

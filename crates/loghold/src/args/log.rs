@@ -55,11 +55,8 @@ pub(crate) enum LogCommand {
         id: u64,
     },
     /// Remove all records after a given one
-    Truncate {
-        /// The last record that stays, or 0 to remove all
-        #[arg(long, value_name = "ID", value_parser = parse_record)]
-        after: u64,
-    },
+    #[command(after_help = TRUNCATE_HELP)]
+    Truncate(TruncateArguments),
     /// Remove old records
     #[command(after_help = TRIM_HELP, override_usage = "loghold log trim [OPTIONS] <BOUND>...")]
     Trim(TrimArguments),
@@ -119,8 +116,13 @@ of the first record.
 Exit codes: 1 when the command of --exec failed, 4 when some of it was trimmed, 5 when a record is damaged, 8 when another process uses the consumer, 9 after \
 --timeout.";
 
+const TRUNCATE_HELP: &str = "\
+Consumers that have read further are set back. The command is refused when a record that would go is sealed, unless --force is given. Sealed \
+records stay in their store, and `loghold store continue --plan PLAN` lets sealing go on.
+Exit codes: 1 when records are sealed or final, 8 when a process other than `loghold serve` writes the log.";
+
 const TRIM_HELP: &str = "\
-Give one bound or several: a record stays if any of them keeps it. The trim is refused when a consumer has not seen a record that would go, \
+Give one bound or several: a record stays only if all of them keep it. The trim is refused when a consumer has not seen a record that would go, \
 unless --seen-by-all or --force is given.
 Exit codes: 1 when a consumer still needs records, 8 when a process other than `loghold serve` writes the log. That process can trim it, as \
 `append --keep` does.";
@@ -359,6 +361,23 @@ pub(crate) struct TrimArguments {
     /// Show what would stay, and remove nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+impl TrimArguments {
+    /// Returns whether a bound is given besides the positions of the consumers.
+    pub(crate) fn is_bounded(&self) -> bool {
+        self.older_than.is_some() || self.before.or(self.keep_records).or(self.keep_bytes).is_some()
+    }
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct TruncateArguments {
+    /// The last record that stays, or 0 to remove all
+    #[arg(long, value_name = "ID", value_parser = parse_record)]
+    pub(crate) after: u64,
+    /// Also remove records that are sealed
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]

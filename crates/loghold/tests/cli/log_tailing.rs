@@ -175,10 +175,10 @@ fn a_consumer_that_somebody_is_cannot_be_removed() {
 #[test]
 fn a_consumer_is_told_when_records_that_it_had_seen_were_rolled_back() {
     let program = filled();
-    assert_eq!(ids(&program, &["tail", "--consumer", "sealer"]), "1\n2\n3\n");
+    assert_eq!(ids(&program, &["tail", "--consumer", "search"]), "1\n2\n3\n");
     assert_eq!(log(&program, &["truncate", "--after", "1"], "").code, 0);
     assert_eq!(log(&program, &["append"], "new\n").stdout, "2\n");
-    let again = log(&program, &["tail", "--consumer", "sealer", "-o", "raw"], "");
+    let again = log(&program, &["tail", "--consumer", "search", "-o", "raw"], "");
     assert_eq!((again.code, again.stdout.as_str()), (0, "new\n"), "{again:?}");
-    assert!(again.stderr.contains("sealer was at 3 and continues after 1"), "{again:?}");
+    assert!(again.stderr.contains("search was at 3 and continues after 1"), "{again:?}");
 }

@@ -41,7 +41,11 @@ pub(crate) fn commit(context: &Context, name: &str, id: u64) -> Outcome<Exit> {
         let meant = near(name, &others).map_or_else(String::new, |name| format!("; did you mean {name}?"));
         context.notes.say(&format!("{name} is a new consumer{meant}"));
     }
-    let lag = reader.last().map_or(0, TransId::get).saturating_sub(id);
+    // Records that were trimmed do not wait for it.
+    let lag = reader
+        .next_id()
+        .get()
+        .saturating_sub(TransId::after(consumer.position()).max(reader.first_id()).get());
     print(context, &[ConsumerStatus { name: name.to_owned(), position: consumer.position(), lag }])
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
     let after = TransId::new(mark.after);
     let work = move || resume_import(&from, &to, after);
     let imported = while_working(meter, || log.metrics().bytes, work)?;
-    let end = log.last();
+    let end = log.next_id().previous();
     let closed = log.close();
     let imported = imported.and_then(|imported| closed.map(|()| imported));
     let imported = imported.map_err(|error| of_import(error, signals.exit(), &mark, end))?;
@@ -96,7 +96,7 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
 /// Returns the mark of this import. If an earlier import was interrupted and some of its records are left,
 /// this one continues it.
 fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Mark> {
-    let last = log.last().map_or(0, TransId::get);
+    let last = log.next_id().previous().map_or(0, TransId::get);
     if let Some(mark) = Mark::read(disk)?.filter(|mark| mark.after < last) {
         let message =
             format!("continuing an import from {} that began after record {}", mark.from, mark.after);

@@ -48,6 +48,11 @@ impl Keep {
         Ok(Keep { text: text.to_owned(), policy })
     }
 
+    /// Returns whether this rule keeps every record.
+    pub(crate) fn is_all(&self) -> bool {
+        self.policy.is_none()
+    }
+
     /// Removes the records that exceed any of the rules.
     ///
     /// # Errors

@@ -23,6 +23,8 @@ struct Overview {
     path: PathReport,
     first: Option<TransId>,
     last: Option<TransId>,
+    /// The id of the next record. A log has one even if all its records were trimmed.
+    next: TransId,
     records: u64,
     data_files: u64,
     /// The length of all data files. Files of format 2 have their full length from the start.
@@ -42,13 +44,15 @@ pub(crate) fn init(context: &Context, arguments: &ParametersArguments) -> Outcom
 
 pub(crate) fn run(context: &Context) -> Outcome<Exit> {
     let (reader, disk) = (context.reader()?, context.disk()?);
-    let (last, first) = (reader.last(), reader.first());
+    let next = reader.next_id();
+    let first = reader.first().filter(|first| *first < next);
     let (data_files, bytes) = data_files(&disk).map_err(|error| Failure::io("listing the log", &error))?;
     let overview = Overview {
         path: PathReport::new(disk.root()),
         first,
-        last,
-        records: first.zip(last).map_or(0, |(first, last)| (last.get() + 1).saturating_sub(first.get())),
+        last: first.and(next.previous()),
+        next,
+        records: first.map_or(0, |first| next.get() - first.get()),
         data_files,
         bytes,
         parameters: reader.parameters(),
@@ -61,6 +65,7 @@ pub(crate) fn run(context: &Context) -> Outcome<Exit> {
             ("path", overview.path.shown().to_string()),
             ("first", or_none(overview.first)),
             ("last", or_none(overview.last)),
+            ("next", overview.next.to_string()),
             ("records", overview.records.to_string()),
             ("data files", overview.data_files.to_string()),
             ("bytes", format!("{} ({})", overview.bytes, show_bytes(overview.bytes))),

@@ -19,6 +19,7 @@ mod repair;
 pub(crate) mod served;
 mod tail;
 pub(crate) mod trim;
+pub(crate) mod truncate;
 
 use std::path::{Path, PathBuf};
 
@@ -165,7 +166,7 @@ pub(crate) fn run(arguments: LogArguments, settings: &Settings) -> Outcome<Exit>
         LogCommand::Ls => ls::run(&context),
         LogCommand::Consumers { command } => consumers::run(&context, command),
         LogCommand::Commit { consumer, id } => consumers::commit(&context, &consumer, id),
-        LogCommand::Truncate { after } => trim::run_truncate(&context, after),
+        LogCommand::Truncate(arguments) => truncate::run(&context, arguments),
         LogCommand::Trim(arguments) => trim::run(&context, &arguments),
         LogCommand::Check { rate } => check::run(&context, rate),
         LogCommand::Repair(arguments) => repair::run(&context, &arguments),

@@ -112,7 +112,7 @@ impl RecordPrinter<'_> {
         }
         // Read before the times are looked up, because records that are appended from now on may be later
         // than `now`.
-        let next = TransId::after(self.reader.last()).get();
+        let next = self.reader.next_id().get();
         let first_at = |time| Outcome::Ok(self.reader.seek_time(time)?.map_or(next, TransId::get));
         if let Some(since) = since {
             range.ids.start = first_at(since)?;
@@ -173,9 +173,11 @@ impl RecordPrinter<'_> {
                 format!("no record of {} is there", ranges.join(", "))
             }
         };
-        let hint = match (self.reader.first(), self.reader.last()) {
-            (Some(first), Some(last)) => format!("the log holds {first} to {last}"),
-            _ => "the log is empty".to_string(),
+        let (last, first) = (self.reader.next_id().previous(), self.reader.first_id());
+        let hint = match last {
+            Some(last) if first <= last => format!("the log holds {first} to {last}"),
+            Some(_) => format!("the log is empty: the records before {first} were trimmed"),
+            None => "the log is empty".to_string(),
         };
         Err(Failure::new(Exit::NotFound, what).hint(hint))
     }
@@ -201,8 +203,8 @@ pub(crate) fn last_of_types(
     ids: Range<u64>,
     (types, count): (&[TypeNo], u64),
 ) -> Range<u64> {
-    let end = ids.end.min(TransId::after(reader.last()).get());
-    let start = reader.first().map_or(end, TransId::get).max(ids.start).min(end);
+    let end = ids.end.min(reader.next_id().get());
+    let start = reader.first_id().get().max(ids.start).min(end);
     if types.is_empty() || count == 0 {
         return end.saturating_sub(count).max(start)..end;
     }

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 use url::form_urlencoded::Serializer;
 
-use crate::args::log::TrimArguments;
+use crate::args::log::{TrimArguments, TruncateArguments};
 use crate::commands::log::trim::Trimmed;
 use crate::commands::serve::{Appended, FRAMES, Refusal};
 use crate::exit::{Exit, Failure, Outcome};
@@ -92,9 +92,10 @@ impl ServedLog {
         read(self.post(&format!("/v1/log/trim?{query}"), None, Bytes::new()))
     }
 
-    /// Rolls the log back, so that `last` is its last record.
-    pub(crate) fn truncate(&self, last: u64) -> Outcome<Trimmed> {
-        read(self.post(&format!("/v1/log/truncate?last={last}"), None, Bytes::new()))
+    pub(crate) fn truncate(&self, arguments: TruncateArguments) -> Outcome<Trimmed> {
+        // A daemon of an earlier version refuses the parameter, whatever its value.
+        let force = if arguments.force { "&force=true" } else { "" };
+        read(self.post(&format!("/v1/log/truncate?last={}{force}", arguments.after), None, Bytes::new()))
     }
 
     fn post(&self, path: &str, key: Option<&str>, body: Bytes) -> io::Result<(StatusCode, Bytes)> {
@@ -116,7 +117,7 @@ fn trim_query(arguments: &TrimArguments) -> String {
     let TrimArguments { before, older_than, keep_records, keep_bytes, seen_by_all, force, dry_run } =
         *arguments;
     let number = |number: Option<u64>| number.map(|number| number.to_string());
-    let switch = |is_on: bool| is_on.then(String::new);
+    let switch = |is_on: bool| is_on.then(|| "true".to_owned());
     let parameters = [
         ("before", number(before)),
         ("older-than", older_than.map(|age| format!("{}ms", age.as_millis()))),

@@ -86,7 +86,7 @@ impl Tailing<'_> {
         let TailArguments { lines, from, since, exec, .. } = self.arguments;
         let has_start = lines.is_some() || from.is_some() || since.is_some();
         if has_start && consumer.is_new() {
-            let begin = self.begin(TransId::after(self.reader.last()))?;
+            let begin = self.begin(self.reader.next_id())?;
             consumer.reset(begin.previous()).map_err(|error| of_consumer(&name, error))?;
         } else if has_start {
             let position = position_of(consumer);
@@ -108,8 +108,14 @@ impl Tailing<'_> {
 
     /// Prints records from the last ones or a given one on, and then new ones if requested.
     fn print_last(&mut self) -> Outcome<Exit> {
-        let next = TransId::after(self.reader.last());
+        let next = self.reader.next_id();
         let from = self.begin(next)?;
+        if from > next {
+            let what = if self.arguments.follow { "waiting for it" } else { "-f waits for it" };
+            self.context
+                .notes
+                .say(&format!("record {from} is not there yet, the next one is {next}: {what}"));
+        }
         if !self.arguments.follow {
             self.print_there(from..next, None)?;
             return Ok(Exit::Done);
@@ -125,7 +131,7 @@ impl Tailing<'_> {
     fn begin(&self, next: TransId) -> Outcome<TransId> {
         let arguments = self.arguments;
         if let Some(from) = arguments.from {
-            return Ok(TransId::new(from).unwrap_or(TransId::FIRST));
+            return Ok(TransId::new(from).unwrap_or_else(|| self.reader.first_id()));
         }
         if let Some(since) = arguments.since {
             let first = self.reader.seek_time(since.at(Clock::system().wall()))?;

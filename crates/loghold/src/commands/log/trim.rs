@@ -1,5 +1,4 @@
-//! `loghold log trim` and `loghold log truncate`: remove records from the beginning and from the end of a
-//! log.
+//! `loghold log trim`: removes records from the beginning of a log.
 
 use rtrans::{Consumers, Create, Log, Options, Retention, TransId};
 use schemars::JsonSchema;
@@ -24,9 +23,25 @@ pub(crate) struct Trimmed {
 /// Why nothing was removed.
 #[derive(Debug)]
 pub(crate) enum NotTrimmed {
-    /// A consumer has not seen all of it.
-    Unseen(String),
+    /// Only force removes these records: a consumer has not seen them, or they are sealed.
+    Refused(String),
     Failed(Failure),
+}
+
+impl Trimmed {
+    pub(super) fn with_notes(self, notes: Vec<String>) -> Trimmed {
+        Trimmed { notes, ..self }
+    }
+}
+
+impl NotTrimmed {
+    /// Returns the failure of the command. The hint is for a refusal.
+    pub(super) fn failure(self, hint: &str) -> Failure {
+        match self {
+            NotTrimmed::Refused(what) => Failure::new(Exit::Error, what).hint(hint),
+            NotTrimmed::Failed(failure) => failure,
+        }
+    }
 }
 
 impl<E: Into<Failure>> From<E> for NotTrimmed {
@@ -43,10 +58,7 @@ pub(crate) fn run(context: &Context, arguments: &TrimArguments) -> Outcome<Exit>
         return print(context, served.trim(arguments)?);
     }
     let log = context.writer(&Options { create: Create::Never, ..Options::default() })?;
-    let trimmed = trim(&log, arguments).map_err(|error| match error {
-        NotTrimmed::Unseen(what) => Failure::new(Exit::Error, what).hint(UNSEEN_HINT),
-        NotTrimmed::Failed(failure) => failure,
-    })?;
+    let trimmed = trim(&log, arguments).map_err(|error| error.failure(UNSEEN_HINT))?;
     log.close()?;
     print(context, trimmed)
 }
@@ -58,7 +70,8 @@ pub(crate) const UNSEEN_HINT: &str = "remove only what they have seen with --see
 pub(crate) fn trim(log: &Log, arguments: &TrimArguments) -> Result<Trimmed, NotTrimmed> {
     let first = first_that_stays(log, arguments)?;
     let mut notes = Vec::new();
-    let blockers = log.who_blocks(first)?;
+    // A consumer may be behind records that are gone already. It does not block a trim that removes nothing.
+    let blockers = if first > log.first_id() { log.who_blocks(first)? } else { Vec::new() };
     if !blockers.is_empty() {
         let behind: Vec<String> = blockers
             .iter()
@@ -69,7 +82,7 @@ pub(crate) fn trim(log: &Log, arguments: &TrimArguments) -> Result<Trimmed, NotT
             .collect();
         let message = format!("not all records before {first} were seen by {}", behind.join(", "));
         if !arguments.force {
-            return Err(NotTrimmed::Unseen(message));
+            return Err(NotTrimmed::Refused(message));
         }
         notes.push(message);
     }
@@ -82,22 +95,20 @@ pub(crate) fn trim(log: &Log, arguments: &TrimArguments) -> Result<Trimmed, NotT
     if arguments.dry_run {
         notes.push("nothing was removed: this is what --dry-run would leave".to_owned());
     }
-    Ok(Trimmed { notes, ..trimmed })
+    Ok(trimmed.with_notes(notes))
 }
 
 /// Returns the first record that exceeds none of the given bounds.
 fn first_that_stays(log: &Log, arguments: &TrimArguments) -> Outcome<TransId> {
     let TrimArguments { before, older_than, keep_records, keep_bytes, seen_by_all, .. } = *arguments;
-    let is_bounded =
-        before.is_some() || older_than.is_some() || keep_records.is_some() || keep_bytes.is_some();
     let policy = Retention {
         bytes_max: keep_bytes,
         age_max: older_than,
         // Without another bound, the consumers alone decide.
-        records_max: if is_bounded { keep_records } else { Some(0) },
+        records_max: if arguments.is_bounded() { keep_records } else { Some(0) },
         consumers: Consumers::Ignore,
     };
-    let first = log.first_kept(&policy)?.max(before.and_then(TransId::new)).unwrap_or(TransId::FIRST);
+    let first = log.first_kept(&policy)?.max(before.and_then(TransId::new)).unwrap_or_else(|| log.first_id());
     if !seen_by_all {
         return Ok(first);
     }
@@ -111,49 +122,22 @@ fn first_that_stays(log: &Log, arguments: &TrimArguments) -> Outcome<TransId> {
 
 /// Returns what a trim would leave.
 fn after_trim(log: &Log, first: TransId) -> Outcome<Trimmed> {
-    let Some((there, last)) = log.first().zip(log.last()) else { return Ok(left(log, 0)) };
-    if first > last.next() {
-        return Err(rtrans::Error::BeyondEnd { id: first, last: Some(last) }.into());
+    let (next, there) = (log.next_id(), log.first_id());
+    if first > next {
+        return Err(rtrans::Error::BeyondEnd { id: first, last: next.previous() }.into());
     }
     let kept = there.max(first);
-    let is_kept = |id: TransId| (kept <= last).then_some(id.get());
-    Ok(Trimmed { first: is_kept(kept), last: is_kept(last), ..left(log, kept.get() - there.get()) })
+    let [first, last] = [Some(kept), next.previous()].map(|id| id.filter(|_| kept < next).map(TransId::get));
+    Ok(Trimmed { first, last, records_removed: kept.get() - there.get(), notes: Vec::new() })
 }
 
-fn left(log: &Log, records_removed: u64) -> Trimmed {
+/// Returns what the log has now.
+pub(super) fn left(log: &Log, records_removed: u64) -> Trimmed {
     let [first, last] = [log.first(), log.last()].map(|id| id.map(TransId::get));
     Trimmed { first, last, records_removed, notes: Vec::new() }
 }
 
-pub(crate) fn run_truncate(context: &Context, last: u64) -> Outcome<Exit> {
-    let options = Options { create: Create::Never, ..Options::default() };
-    // A log that follows one on another machine can be truncated, too.
-    let log = match context.open(&options, Log::open_follower) {
-        Err(failure) if failure.exit == Exit::Locked => {
-            let served = context.served()?.ok_or(failure)?;
-            return print(context, served.truncate(last)?);
-        }
-        log => log?,
-    };
-    let trimmed = truncate(&log, last)?;
-    log.close()?;
-    print(context, trimmed)
-}
-
-/// Rolls a log back, so that `last` is its last record. 0 removes all records.
-pub(crate) fn truncate(log: &Log, last: u64) -> Outcome<Trimmed> {
-    let count = || log.first().zip(log.last()).map_or(0, |(first, last)| last.get() - first.get() + 1);
-    let before = count();
-    log.truncate_after(TransId::new(last)).map_err(|error| match error {
-        rtrans::Error::Trimmed { .. } => {
-            Failure::from(error).hint("--after 0 removes all records that are there")
-        }
-        error => error.into(),
-    })?;
-    Ok(left(log, before - count()))
-}
-
-fn print(context: &Context, mut trimmed: Trimmed) -> Outcome<Exit> {
+pub(super) fn print(context: &Context, mut trimmed: Trimmed) -> Outcome<Exit> {
     for note in std::mem::take(&mut trimmed.notes) {
         context.notes.say(&note);
     }

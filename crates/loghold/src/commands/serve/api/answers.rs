@@ -24,12 +24,9 @@ use crate::commands::chunk::verify::Damage;
 use crate::commands::chunk::{is_in_states, why};
 use crate::commands::fleet::report::{FleetReport, report};
 use crate::commands::lease::LeaseReport;
-use crate::commands::log::keep::Keep;
 use crate::commands::sealing::seal;
 use crate::commands::sealing::why::WhyReport;
-use crate::commands::serve::api::call::{
-    Call, is_missing, parse, parse_place, parse_record_ref, show_place, value_of,
-};
+use crate::commands::serve::api::call::{Call, parse, parse_place, parse_record_ref, show_place, value_of};
 use crate::commands::serve::api::coverage::Run;
 use crate::commands::serve::api::history::Sample;
 use crate::commands::serve::api::log::{LogReport, OfferedLog};
@@ -195,7 +192,7 @@ impl Api {
     pub(super) fn answered(&self, call: &Call) -> Answer {
         let hold = &self.offer.daemon.hold;
         Ok(match call.route() {
-            (_, "/readyz") => self.ready(call.has("verbose")?),
+            (_, "/readyz") => self.ready(call.is_on("verbose")?),
             (_, "/openapi.json") => json(&openapi()),
             (_, "/v1/status") => json(&StatusReport::of(hold)),
             (_, "/v1/overview") => json(&self.overview()),
@@ -256,15 +253,12 @@ impl Api {
             }
             (_, "/v1/log/consumers/{name}") => json(&log?.remove_consumer(name)?),
             (_, "/v1/log/keep") => {
-                let keep = call.all("keep", Keep::parse)?;
-                if keep.is_empty() {
-                    return Err(is_missing("keep"));
-                }
+                let keep = call.keeping()?;
                 json(&log?.set_keep(keep)?)
             }
             (_, "/v1/log/truncate") => {
-                let last = call.number("last", 0..=u64::MAX)?.ok_or_else(|| is_missing("last"))?;
-                json(&log?.truncate(last)?)
+                let arguments = call.truncating()?;
+                json(&log?.truncate(arguments)?)
             }
             (_, "/v1/log/trim") => {
                 let arguments = call.trimming()?;

@@ -11,26 +11,27 @@ use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use data_manager::dataset::Dataset;
 use data_manager::suggestion::nearest;
 use host::Clock;
-use http_server::header;
 use hyper::Method;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 use quantity::{parse_age, parse_bytes, parse_duration};
 use url::form_urlencoded;
 
-use crate::args::log::{Durability, TrimArguments};
+use crate::args::log::{Durability, TrimArguments, TruncateArguments};
 use crate::block_range::{parse_block, parse_block_range};
+use crate::commands::log::keep::Keep;
+use crate::commands::serve::api::headers::{
+    IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, expect_none, expect_plain_body, expect_unconditional, parsed,
+    single,
+};
 use crate::commands::serve::api::log::{AppendRequest, Form, RecordRef};
 use crate::commands::serve::api::log_stream::{ReadRequest, Start};
-use crate::commands::serve::api::paths::{PATHS, Route};
+use crate::commands::serve::api::paths::{PATHS, Route, SWITCHES};
 use crate::commands::serve::api::reply::{EVENTS, FRAMES, Problem};
 use crate::timestamp::parse_moment;
 
 /// The default number of records in an answer that does not follow the log.
 const RECORDS: u64 = 1000;
-
-/// A trim needs at least one of these parameters.
-const TRIM_BOUNDS: [&str; 5] = ["before", "older-than", "keep-records", "keep-bytes", "seen-by-all"];
 
 /// How long a lease lasts by default.
 const LIFETIME: Duration = Duration::from_mins(10);
@@ -64,14 +65,37 @@ impl Call {
             return Err(Problem::no_method(&methods, format!("{path} takes {methods}, and not {method}")));
         };
         let known = [route.needed, route.optional].concat();
+        // Invalid bytes would be replaced below, and the value would be another one.
+        decoded(query)?;
         let parameters: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         if let Some((name, _)) = parameters.iter().find(|(name, _)| !known.contains(&name.as_str())) {
             let meant = nearest(name, &known).map(|meant| format!(": did you mean {meant}?"));
             let detail = format!("there is no parameter {name:?} here{}", meant.unwrap_or_default());
             return Err(Problem::invalid(detail));
         }
-        let name = percent_decode_str(route.name_in(path).unwrap_or_default()).decode_utf8_lossy();
-        Ok(Call { route, name: name.into_owned(), parameters })
+        let call = Call { route, name: decoded(route.name_in(path).unwrap_or_default())?, parameters };
+        for name in known.iter().filter(|name| SWITCHES.contains(name)) {
+            call.is_on(name)?;
+        }
+        Ok(call)
+    }
+
+    /// Fails if a header asks for something that this path does not do.
+    pub(super) fn expect_usable(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        if self.takes_body() {
+            expect_plain_body(headers)?;
+        }
+        match self.route() {
+            ("GET", _) => return Ok(()),
+            // Only appends remember keys. `PUT` and `DELETE` need none, because they may be repeated anyway.
+            ("POST", path) if path != "/v1/log/records" => expect_none(headers, IDEMPOTENCY_KEY)?,
+            _ => {}
+        }
+        expect_unconditional(headers)
+    }
+
+    pub(super) fn takes_body(&self) -> bool {
+        self.route.body().is_some()
     }
 
     /// Returns the method and the path, as they are in [`PATHS`].
@@ -92,8 +116,15 @@ impl Call {
         }
     }
 
-    pub(super) fn has(&self, name: &str) -> Result<bool, Problem> {
-        Ok(self.one(name)?.is_some())
+    /// Returns whether one of the [`SWITCHES`] is on. Its name alone turns it on.
+    pub(super) fn is_on(&self, name: &str) -> Result<bool, Problem> {
+        debug_assert!(SWITCHES.contains(&name), "{name} is not described as a switch");
+        let Some(text) = self.one(name)? else { return Ok(false) };
+        match text.to_ascii_lowercase().as_str() {
+            "" | "true" | "yes" | "on" | "1" => Ok(true),
+            "false" | "no" | "off" | "0" => Ok(false),
+            _ => Err(Problem::invalid(format!("{text:?}: {name} is true or false"))),
+        }
     }
 
     /// Parses the value of a parameter that may be given once.
@@ -146,29 +177,50 @@ impl Call {
             older_than: self.optional("older-than", parse_age)?,
             keep_records: self.number("keep-records", 0..=u64::MAX)?,
             keep_bytes: self.optional("keep-bytes", parse_bytes)?,
-            seen_by_all: self.has("seen-by-all")?,
-            force: self.has("force")?,
-            dry_run: self.has("dry-run")?,
+            seen_by_all: self.is_on("seen-by-all")?,
+            force: self.is_on("force")?,
+            dry_run: self.is_on("dry-run")?,
         };
-        if TRIM_BOUNDS.iter().all(|bound| self.values(bound).next().is_none()) {
-            let bounds = TRIM_BOUNDS.join(", ");
+        if !arguments.is_bounded() && !arguments.seen_by_all {
+            let bounds = "before, older-than, keep-records, keep-bytes, seen-by-all";
             return Err(Problem::invalid(format!("say what is to stay, by one of {bounds}")));
+        }
+        if arguments.seen_by_all && arguments.force {
+            return Err(contradict("seen-by-all", "force"));
         }
         Ok(arguments)
     }
 
+    pub(super) fn truncating(&self) -> Result<TruncateArguments, Problem> {
+        let after = self.number("last", 0..=u64::MAX)?.ok_or_else(|| is_missing("last"))?;
+        Ok(TruncateArguments { after, force: self.is_on("force")? })
+    }
+
+    pub(super) fn keeping(&self) -> Result<Vec<Keep>, Problem> {
+        let keep = self.all("keep", Keep::parse)?;
+        match (keep.iter().any(Keep::is_all), keep.iter().find(|keep| !keep.is_all())) {
+            (false, None) => Err(is_missing("keep")),
+            (true, Some(bound)) => Err(contradict("keep=all", &format!("keep={bound}"))),
+            _ => Ok(keep),
+        }
+    }
+
     pub(super) fn reading(&self, headers: &HeaderMap) -> Result<ReadRequest, Problem> {
-        let follows = self.has("follow")?;
+        let follows = self.is_on("follow")?;
         let records_max = self.number("limit", 0..=u64::MAX)?;
+        let (from, start) = (self.optional("from", parse_record_ref)?, self.optional("start", parse_start)?);
+        if from.is_some() && start.is_some() {
+            return Err(contradict("from", "start"));
+        }
         Ok(ReadRequest {
-            from: self.optional("from", parse_record_ref)?,
-            after: header(headers, "last-event-id").and_then(|id| parse_record_ref(id).ok()),
+            from,
+            after: parsed(headers, LAST_EVENT_ID, parse_record_ref)?,
             consumer: self.one("consumer")?.map(str::to_owned),
-            start: self.optional("start", parse_start)?.unwrap_or(Start::First),
+            start: start.unwrap_or(Start::First),
             types: self.all("type", str::parse)?,
             records_max: records_max.unwrap_or(if follows { u64::MAX } else { RECORDS }),
             follows,
-            as_events: header(headers, ACCEPT).is_some_and(|kinds| kinds.contains(EVENTS)),
+            as_events: accepts(headers, EVENTS),
         })
     }
 
@@ -178,8 +230,8 @@ impl Call {
             type_no: self.number("type", 0..=u32::MAX)?.unwrap_or_default(),
             level: self.optional("durability", value_of::<Durability>)?.unwrap_or_default().into(),
             behind: self.optional("behind", parse_record_ref)?,
-            form: header(headers, CONTENT_TYPE).map(form_of).unwrap_or_default(),
-            key: header(headers, "idempotency-key").map(str::to_owned),
+            form: form_of(headers)?,
+            key: single(headers, IDEMPOTENCY_KEY)?.map(str::to_owned),
             body: Bytes::new(),
         })
     }
@@ -189,8 +241,17 @@ pub(super) fn parse<T, E: Display>(text: &str, read: Read<T, E>) -> Result<T, Pr
     read(text).map_err(|problem| Problem::invalid(format!("{text:?}: {problem}")))
 }
 
-pub(super) fn is_missing(parameter: &str) -> Problem {
+fn decoded(text: &str) -> Result<String, Problem> {
+    let text = percent_decode_str(text).decode_utf8();
+    Ok(text.map_err(|_| Problem::invalid("the address is not UTF-8"))?.into_owned())
+}
+
+fn is_missing(parameter: &str) -> Problem {
     Problem::invalid(format!("the parameter {parameter} is missing"))
+}
+
+fn contradict(one: &str, other: &str) -> Problem {
+    Problem::invalid(format!("{one} and {other} contradict each other: give only one of them"))
 }
 
 /// Parses one of the words that a command line takes for this type.
@@ -198,14 +259,25 @@ pub(super) fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
     T::from_str(text, true)
 }
 
-/// Returns how a body of this media type is divided into records. Several names for JSON lines are in use.
-fn form_of(kind: &str) -> Form {
-    let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let name = kind.strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
+/// Returns how the body is divided into records, by its media type. Several names for JSON lines are in use.
+fn form_of(headers: &HeaderMap) -> Result<Form, Problem> {
+    // Clients empty this header to keep their library from choosing a type.
+    if headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty) {
+        return Ok(Form::Whole);
+    }
+    let given = single(headers, CONTENT_TYPE.as_str())?.unwrap_or_default().to_ascii_lowercase();
+    let (kind, parameters) = given.split_once(';').unwrap_or((&given, ""));
+    let name = kind.trim().strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
     match name {
-        Some("ndjson" | "jsonl" | "jsonlines" | "json-lines") => Form::Lines,
-        _ if kind == FRAMES => Form::Frames,
-        _ => Form::Whole,
+        Some("ndjson" | "jsonl" | "jsonlines" | "json-lines") => {
+            // A line feed has several bytes in these encodings, so records would be cut within a character.
+            if ["utf-16", "utf-32"].iter().any(|wide| parameters.contains(wide)) {
+                return Err(Problem::new("unsupported", format!("{given:?}: send lines in UTF-8")));
+            }
+            Ok(Form::Lines)
+        }
+        _ if kind.trim() == FRAMES => Ok(Form::Frames),
+        _ => Ok(Form::Whole),
     }
 }
 
@@ -254,7 +326,7 @@ mod tests {
     #[test]
     fn a_path_and_its_parameters_are_a_call() {
         assert_eq!(get("/livez").unwrap().route(), ("GET", "/livez"));
-        assert_eq!(get("/readyz?verbose").unwrap().has("verbose"), Ok(true));
+        assert_eq!(get("/readyz?verbose").unwrap().is_on("verbose"), Ok(true));
         let find = get("/v1/find?dataset=blocks+of+%C3%BC&block=7").unwrap();
         assert_eq!((find.dataset(), find.block()), (Ok(Dataset::parse("blocks of ü").unwrap()), Ok(7)));
         let place = ([1; 32], 5, 9, [2; 32]);

@@ -20,12 +20,13 @@ use rtrans::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::args::log::TrimArguments;
+use crate::args::log::{TrimArguments, TruncateArguments};
 use crate::commands::chunk::report::milliseconds;
 use crate::commands::log::RECORD_BYTES_MAX;
 use crate::commands::log::keep::{KEEP_EVERY, Keep};
 use crate::commands::log::served::directory;
-use crate::commands::log::trim::{NotTrimmed, Trimmed, UNSEEN_HINT, trim, truncate};
+use crate::commands::log::trim::{NotTrimmed, Trimmed, UNSEEN_HINT, trim};
+use crate::commands::log::truncate::{SEALED_HINT, truncate};
 use crate::commands::serve::api::log_keys::{Keys, append_key};
 use crate::commands::serve::api::reply::Problem;
 use crate::commands::status::trouble::Trouble;
@@ -82,6 +83,8 @@ pub(super) struct LogReport {
     path: PathReport,
     first: Option<u64>,
     last: Option<u64>,
+    /// The id of the next record. A log has one even if all its records were trimmed.
+    next: u64,
     consumers: Vec<ConsumerReport>,
     /// The rules of `--keep` that are in effect.
     keep: Vec<String>,
@@ -278,15 +281,20 @@ impl OfferedLog {
     fn report_of(&self, reader: &Reader, consumers: impl IntoIterator<Item = ConsumerStatus>) -> LogReport {
         let now = Clock::system().wall();
         let report = |status: ConsumerStatus| {
-            let next = (status.lag > 0).then(|| reader.read(TransId::after(status.position)).ok()?).flatten();
+            let next = TransId::after(status.position).max(reader.first_id());
+            let next = (status.lag > 0).then(|| reader.read(next).ok()?).flatten();
             let waits = next.and_then(|next| now.duration_since(next.appended_at?).ok());
             let position = status.position.map(TransId::get);
             ConsumerReport { name: status.name, position, lag: status.lag, lag_ms: waits.map(milliseconds) }
         };
+        // This refreshes the reader, so it comes before the first record.
+        let next = reader.next_id();
+        let first = reader.first().filter(|first| *first < next);
         LogReport {
             path: PathReport::new(&self.dir),
-            first: reader.first().map(TransId::get),
-            last: reader.last().map(TransId::get),
+            first: first.map(TransId::get),
+            last: first.and(next.previous()).map(TransId::get),
+            next: next.get(),
             consumers: consumers.into_iter().map(report).collect(),
             keep: locked(&self.keep).0.iter().map(Keep::to_string).collect(),
         }
@@ -322,12 +330,21 @@ impl OfferedLog {
     async fn append_to(&self, opened: &Arc<Opened>, appending: &AppendRequest) -> Result<Appended, Problem> {
         let Some(key) = &appending.key else { return opened.append(appending).await };
         let outcome = locked(&self.keys).attempt(append_key(key, appending))?;
-        let (opened, appending) = (Arc::clone(opened), appending.clone());
+        let (writing, appending, level) = (Arc::clone(opened), appending.clone(), appending.level);
         // The append continues if the client disconnects, because the client may send it again and wait for
         // its outcome.
         let written =
-            tokio::spawn(async move { outcome.get_or_try_init(|| opened.append(&appending)).await.cloned() });
-        written.await.unwrap_or_else(|_| Err(Error::Closed.into()))
+            tokio::spawn(
+                async move { outcome.get_or_try_init(|| writing.append(&appending)).await.cloned() },
+            );
+        let appended = written.await.unwrap_or_else(|_| Err(Error::Closed.into()))?;
+        if level != Level::Disk || appended.durability == level.name() {
+            return Ok(appended);
+        }
+        // The first request with this key asked for less.
+        let log = opened.writer.clone().ok_or(Error::Closed)?;
+        tokio::task::spawn_blocking(move || log.sync()).await.unwrap_or(Err(Error::Closed))?;
+        Ok(Appended { durability: level.name().into(), ..appended })
     }
 
     /// Sets the position of a consumer, forward or back. If the record was rolled back since it was read, the
@@ -361,9 +378,9 @@ impl OfferedLog {
         self.report()
     }
 
-    pub(super) fn truncate(&self, last: u64) -> Result<Trimmed, Problem> {
+    pub(super) fn truncate(&self, arguments: TruncateArguments) -> Result<Trimmed, Problem> {
         let log = self.writer()?;
-        let trimmed = truncate(&log, last)?;
+        let trimmed = truncate(&log, arguments).map_err(|error| refusal(error, "sealed", SEALED_HINT))?;
         // Appends that were rolled back may be sent again with their keys.
         *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
         Ok(trimmed)
@@ -386,10 +403,15 @@ impl OfferedLog {
     }
 
     pub(super) fn trim(&self, arguments: &TrimArguments) -> Result<Trimmed, Problem> {
-        trim(&self.writer()?, arguments).map_err(|error| match error {
-            NotTrimmed::Unseen(what) => Problem::new("not_seen", what).hint(UNSEEN_HINT),
-            NotTrimmed::Failed(failure) => failure.into(),
-        })
+        trim(&self.writer()?, arguments).map_err(|error| refusal(error, "not_seen", UNSEEN_HINT))
+    }
+}
+
+/// Returns why nothing was removed. The code and the hint are for a refusal that force would overcome.
+fn refusal(error: NotTrimmed, code: &'static str, hint: &str) -> Problem {
+    match error {
+        NotTrimmed::Refused(what) => Problem::new(code, what).hint(hint),
+        NotTrimmed::Failed(failure) => failure.into(),
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) struct ReadRequest {
     pub(super) after: Option<RecordRef>,
     /// Begins after the position of this consumer.
     pub(super) consumer: Option<String>,
-    /// Where the consumer begins if it is new.
+    /// Where a new consumer begins, or a reader without one, if `from` does not say it.
     pub(super) start: Start,
     pub(super) types: Vec<u32>,
     pub(super) records_max: u64,
@@ -43,7 +43,7 @@ pub(super) struct ReadRequest {
     pub(super) as_events: bool,
 }
 
-/// Where a new consumer begins.
+/// Where a reader begins that has no position yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     First,
@@ -75,22 +75,42 @@ struct Sent<'a> {
 impl ReadRequest {
     /// Returns the first record for a reader, and the rollback of the last record that it had, if there was one.
     fn first(&self, log: &OfferedLog, reader: &Reader) -> Result<(TransId, Option<Error>), Problem> {
-        let first = reader.first().unwrap_or(TransId::FIRST);
-        if let Some(named) = self.after.or(self.from) {
-            let (id, rollback) = named.find(reader)?;
-            let is_behind = self.after.is_some() || rollback.is_some();
-            return Ok((if is_behind { TransId::after(id) } else { id.unwrap_or(first) }, rollback));
+        let position = self.consumer.as_ref().map(|name| self.next_of(name, log, reader)).transpose()?;
+        if let Some(after) = self.after {
+            let (id, rollback) = after.find(reader)?;
+            return Ok((TransId::after(id), rollback));
         }
-        let Some(name) = &self.consumer else { return Ok((first, None)) };
-        if let Some(status) = reader.consumer_status(name)? {
-            return Ok((TransId::after(status.position).max(first), None));
+        match position {
+            Some(next) if self.from.is_none() => Ok((next, None)),
+            _ => self.asked(reader),
         }
-        let next = TransId::after(reader.last());
-        let begin = match self.start {
-            Start::First => first,
-            Start::End => next,
-            Start::Time(time) => reader.seek_time(time)?.unwrap_or(next),
+    }
+
+    /// Returns the record that `from` or `start` names, and its rollback, if there was one.
+    fn asked(&self, reader: &Reader) -> Result<(TransId, Option<Error>), Problem> {
+        // Read before a time is looked up, so that records that arrive in the meantime are not skipped.
+        let next = reader.next_id();
+        let Some(from) = self.from else {
+            let begin = match self.start {
+                Start::First => reader.first_id(),
+                Start::End => next,
+                Start::Time(time) => reader.seek_time(time)?.unwrap_or(next),
+            };
+            return Ok((begin, None));
         };
+        Ok(match from.find(reader)? {
+            (id, None) => (id.unwrap_or_else(|| reader.first_id()), None),
+            (kept, rollback) => (TransId::after(kept), rollback),
+        })
+    }
+
+    /// Returns the next record of a consumer. A new one is registered where the request asks to begin.
+    fn next_of(&self, name: &str, log: &OfferedLog, reader: &Reader) -> Result<TransId, Problem> {
+        if let Some(status) = reader.consumer_status(name)? {
+            return Ok(TransId::after(status.position).max(reader.first_id()));
+        }
+        // A position is never beyond the end of the log.
+        let begin = self.asked(reader)?.0.min(reader.next_id());
         let known = log.known(name);
         let _turn = locked(&known);
         match reader.consumer(name) {
@@ -98,7 +118,7 @@ impl ReadRequest {
             Err(Error::Locked { .. }) => {}
             consumer => consumer?.reset(begin.previous())?,
         }
-        Ok((begin, None))
+        Ok(begin)
     }
 }
 

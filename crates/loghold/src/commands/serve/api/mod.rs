@@ -2,9 +2,11 @@
 //! probes, a stream of events, and the log.
 
 mod answers;
+mod body;
 mod call;
 mod coverage;
 mod events;
+mod headers;
 mod history;
 mod log;
 mod log_keys;
@@ -22,18 +24,17 @@ mod token;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
 use data_manager::AwayDir;
 use data_manager::descriptor::INPUT_BYTES_MAX;
 use fleet::Board;
 use futures_util::StreamExt;
 use futures_util::stream::{select, unfold};
 use host::{Clock, locked};
-use http_body_util::{BodyExt, Collected, Limited, StreamBody};
-use http_server::{Listener, Server, header};
+use http_body_util::{BodyExt, StreamBody};
+use http_server::{Listener, Server};
 use hyper::body::{Frame, Incoming};
-use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
-use hyper::{Request, Response};
+use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::{Method, Request, Response};
 use prometheus_client::encoding;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -43,8 +44,10 @@ use crate::commands::chunk::report::milliseconds;
 use crate::commands::log::RECORD_BYTES_MAX;
 use crate::commands::log::served::LOG;
 use crate::commands::sealing::seal::SealerLag;
+use crate::commands::serve::api::body::{expect_empty, whole};
 use crate::commands::serve::api::call::Call;
 use crate::commands::serve::api::events::{Events, Place, written};
+use crate::commands::serve::api::headers::{LAST_EVENT_ID, accepts, parsed, single};
 use crate::commands::serve::api::history::History;
 use crate::commands::serve::api::log_stream::{ReadRequest, RecordStream};
 use crate::commands::serve::api::metrics::Snapshot;
@@ -64,9 +67,6 @@ const STREAMS_MAX: usize = 2048;
 
 /// The most readers of the log at the same time, and the most followers. Each of them has a thread.
 const READERS_MAX: usize = 256;
-
-/// How long a client may take to send the body of its request.
-const BODY_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// How often the page gets the whole state.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -189,41 +189,36 @@ impl Api {
         let file = page::file(path);
         let call = Call::read(&head.method, path, head.uri.query().unwrap_or_default());
         let is_probe = call.as_ref().is_ok_and(|call| matches!(call.route(), (_, "/livez" | "/readyz")));
-        let is_own = client == Client::OwnUser;
-        if !is_own {
+        if client != Client::OwnUser {
             expect_permitted(headers, self.offer.token.as_ref(), file.is_some() || is_probe)?;
-        } else if let Some(meant) = header(headers, LOG) {
+        }
+        if let Some(meant) = single(headers, LOG)? {
             self.log()?.expect_directory(meant)?;
         }
         if let Some(file) = file {
+            if !matches!(head.method, Method::GET | Method::HEAD) {
+                return Err(Problem::no_method("GET", format!("{path} takes GET, and not {}", head.method)));
+            }
             return Ok(file);
         }
         let call = call?;
+        call.expect_usable(headers)?;
+        if call.takes_body() {
+            return self.take_body(&call, headers, body, client).await;
+        }
+        expect_empty(body).await?;
         match call.route() {
             (_, "/metrics") => {
-                let accepts_open = header(headers, ACCEPT)
-                    .is_some_and(|kinds| kinds.contains("application/openmetrics-text"));
+                let accepts_open = accepts(headers, "application/openmetrics-text");
                 blocking(move || self.metrics(accepts_open)).await
             }
             // The liveness probe needs nothing that other requests could use up.
             (_, "/livez") => Ok(text("text/plain", "ok\n")),
-            ("POST", "/v1/log/records") => {
-                let (mut appending, log) = (call.appending(headers)?, self.log()?);
-                // Clients at the network address may send less, because the body is kept in memory.
-                let bytes_max =
-                    if is_own { 2 * RECORD_BYTES_MAX } else { rtrans::Options::default().record_bytes_max };
-                appending.body = whole(body, bytes_max as usize).await?;
-                Ok(created(json(&log.append(appending).await?)))
-            }
-            ("PUT", "/v1/assignment") => {
-                let name = call.one("name")?.unwrap_or_default().to_owned();
-                let body = whole(body, INPUT_BYTES_MAX).await?;
-                blocking(move || self.assign(name, body.into())).await
-            }
             (_, "/v1/log/records") => self.records(call.reading(headers)?).await,
             (_, "/v1/events") => {
-                let with_overview = call.has("overview")?;
-                let after = header(headers, "last-event-id").and_then(Place::parse);
+                let with_overview = call.is_on("overview")?;
+                let after =
+                    parsed(headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
                 blocking(move || self.follow(after, with_overview)).await
             }
             // Looks in memory first. Only chunks that are not found there need the disks.
@@ -238,6 +233,29 @@ impl Api {
             }
             _ => blocking(move || self.answered(&call)).await,
         }
+    }
+
+    /// Answers the calls that have a body: an assignment, or an append.
+    async fn take_body(
+        self: Arc<Api>,
+        call: &Call,
+        headers: &HeaderMap,
+        body: Incoming,
+        client: Client,
+    ) -> Answer {
+        if call.route() == ("PUT", "/v1/assignment") {
+            let name = call.one("name")?.unwrap_or_default().to_owned();
+            let body = whole(body, INPUT_BYTES_MAX).await?;
+            return blocking(move || self.assign(name, body.into())).await;
+        }
+        let (mut appending, log) = (call.appending(headers)?, self.log()?);
+        let bytes_max = match client {
+            Client::OwnUser => 2 * RECORD_BYTES_MAX,
+            // Clients at the network address may send less, because the body is kept in memory.
+            Client::Anybody => rtrans::Options::default().record_bytes_max,
+        };
+        appending.body = whole(body, bytes_max as usize).await?;
+        Ok(created(json(&log.append(appending).await?)))
     }
 
     fn metrics(&self, accepts_open: bool) -> Answer {
@@ -293,15 +311,6 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let has_a_fault = |_| Err(Problem::new("error", "the program has a fault here: its log has more"));
     tokio::task::spawn_blocking(work).await.unwrap_or_else(has_a_fault)
-}
-
-/// Reads the whole body of a request, up to `bytes_max`.
-async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, Problem> {
-    let too_long = || Problem::new("too_large", format!("a request has {} MiB at the most", bytes_max >> 20));
-    let body = tokio::time::timeout(BODY_TIME_MAX, Limited::new(body, bytes_max).collect()).await;
-    let body =
-        body.map_err(|_| Problem::new("too_slow", "the request did not come to its end in a minute"))?;
-    body.map(Collected::to_bytes).map_err(|_| too_long())
 }
 
 fn place(room: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Problem> {

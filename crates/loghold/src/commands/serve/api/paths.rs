@@ -40,11 +40,17 @@ enum Answer {
     Json(fn(&mut SchemaGenerator) -> Schema),
 }
 
+/// The parameters that are true or false.
+pub(super) const SWITCHES: [&str; 6] = ["dry-run", "follow", "force", "overview", "seen-by-all", "verbose"];
+
 /// The parameters and their descriptions.
 const PARAMETERS: [(&str, &str); 35] = [
     ("after", "The `next` of the previous page"),
     ("before", "The first record that stays"),
-    ("behind", "Append only if this is the last record, given by its id or its `at`; 0: if there is none"),
+    (
+        "behind",
+        "Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none",
+    ),
     ("block", "A block number"),
     ("blocks", "Blocks, as `0..100` without the last one, or `0..=99`"),
     ("connections", "The most requests to sources at the same time, 1 to 1024"),
@@ -57,7 +63,10 @@ const PARAMETERS: [(&str, &str); 35] = [
     ),
     ("follow", "Continue with new records as they arrive"),
     ("for", "How long the lease lasts from now on, such as 10m (the default)"),
-    ("force", "Also remove records that a consumer has not seen"),
+    (
+        "force",
+        "Also remove records that a consumer has not seen, in a trim, or that are sealed, in a truncate",
+    ),
     ("from", "The first record, given by its id or its `at`"),
     ("id", "The id of a chunk, or its first digits"),
     (
@@ -81,7 +90,10 @@ const PARAMETERS: [(&str, &str); 35] = [
         "The last record that the consumer no longer needs; 0: none. Give its `at`, which stays correct after a rollback, or its id",
     ),
     ("seen-by-all", "Remove only records that all consumers have seen"),
-    ("start", "Where a new consumer begins: `first`, `end`, or a time such as 15m ago"),
+    (
+        "start",
+        "Where a new consumer begins, or a reader without one: `first`, `end`, or a time such as 15m ago",
+    ),
     ("state", "Only chunks in this state; repeatable"),
     ("table", "Only files of this table; repeatable"),
     ("type", "The type of the records; repeatable for reading"),
@@ -151,8 +163,9 @@ pub(super) static PATHS: [Route; 34] = [
     route("POST", "/v1/log/trim", "Remove old records, if all consumers have seen them")
         .takes(&["before", "older-than", "keep-records", "keep-bytes", "seen-by-all", "force", "dry-run"])
         .json::<Trimmed>(),
-    route("POST", "/v1/log/truncate", "Remove all records after a given one")
+    route("POST", "/v1/log/truncate", "Remove all records after a given one, if none of them is sealed")
         .needs(&["last"])
+        .takes(&["force"])
         .json::<Trimmed>(),
     route("PUT", "/v1/log/keep", "Change what the log keeps until the program ends, as with `--keep`")
         .needs(&["keep"])
@@ -193,7 +206,7 @@ impl Route {
     }
 
     /// Returns the media type of the request's body, if it has one.
-    fn body(&self) -> Option<&'static str> {
+    pub(super) fn body(&self) -> Option<&'static str> {
         match (self.method, self.path) {
             ("PUT", "/v1/assignment") => Some(JSON),
             ("POST", "/v1/log/records") => Some("application/octet-stream"),
@@ -261,6 +274,8 @@ fn parameters(path: &Route) -> Vec<Value> {
             "behind" | "from" | "position" => {
                 json!({ "type": ["integer", "string"], "minimum": 0, "pattern": r"^[1-9][0-9]*\.[0-9]+$" })
             }
+            "type" if path.method == "POST" => json!({ "type": "integer", "minimum": 0 }),
+            _ if SWITCHES.contains(&name) => json!({ "type": "boolean", "default": false }),
             "keep" | "only" | "state" | "table" | "type" => {
                 json!({ "type": "array", "items": { "type": "string" } })
             }

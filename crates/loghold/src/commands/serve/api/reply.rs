@@ -60,7 +60,7 @@ pub(super) struct Problem {
 
 /// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
 /// code, it is [`Exit::Error`].
-pub(super) const CODES: [(&str, u16, Option<Exit>, &str); 24] = [
+pub(super) const CODES: [(&str, u16, Option<Exit>, &str); 26] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
     ("other_host", 403, None, "The request was meant for another host"),
@@ -74,9 +74,11 @@ pub(super) const CODES: [(&str, u16, Option<Exit>, &str); 24] = [
     ("incomplete", 409, Some(Exit::Incomplete), "A part of the data is not here"),
     ("locked", 409, Some(Exit::Locked), "Another process uses the data"),
     ("not_seen", 409, None, "A consumer has not seen all of the records"),
+    ("sealed", 409, None, "The records are sealed into a store"),
     ("rolled_back", 410, None, "Records were rolled back, and others took their place"),
     ("trimmed", 410, None, "The records were removed from the beginning of the log"),
     ("too_large", 413, None, "The request or a record is too large"),
+    ("unsupported", 415, None, "The encoding of the body is not supported"),
     ("key_reused", 422, None, "Another append has used this key"),
     ("corrupt", 500, Some(Exit::Corrupt), "Damage was found, and could not be repaired"),
     ("error", 500, None, "The operation failed"),

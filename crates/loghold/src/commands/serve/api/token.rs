@@ -42,6 +42,12 @@ pub(super) fn expect_permitted(
     token: Option<&Token>,
     is_probe: bool,
 ) -> Result<(), Problem> {
+    // A proxy may have judged the request by the other one of two values.
+    if let Some(name) =
+        [HOST, ORIGIN, AUTHORIZATION].iter().find(|name| headers.get_all(*name).iter().count() > 1)
+    {
+        return Err(Problem::invalid(format!("the header {name} is given twice")));
+    }
     let host = header(headers, HOST).unwrap_or_default();
     let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
     if headers.contains_key(ORIGIN) && origin.is_none_or(|(_, origin)| origin != host) {
