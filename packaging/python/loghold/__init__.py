@@ -35,9 +35,15 @@ T = typing.TypeVar("T")
 
 ADDRESS = "http://127.0.0.1:9700"
 
+# The statuses with which a proxy says that the server behind it does not answer.
+GATEWAY_STATUSES = (502, 503, 504)
+
 
 class Problem(Exception):
-    """Why a request was not answered. `code` is a word for programs."""
+    """Why a request was not answered. `code` is a word for programs.
+
+    Besides the codes of the server, there is `gateway` when a proxy cannot reach it, and `not_loghold` for any other answer of another program.
+    """
 
     def __init__(self, status: int, code: str, detail: str) -> None:
         super().__init__(detail)
@@ -68,6 +74,8 @@ class Hold:
     def __init__(self, address: str | None = None, token: str | None = None, timeout: float = 60) -> None:
         url = address or os.environ.get("LOGHOLD_HTTP", ADDRESS)
         self._url = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
+        if self._url.scheme not in ("http", "https") or "@" in self._url.netloc or self._url.query or self._url.fragment:
+            raise ValueError("an address has the form http://host:port/path or https://host:port/path, and a token is given by itself")
         self._token = token or os.environ.get("LOGHOLD_HTTP_TOKEN")
         self._timeout = timeout
 
@@ -115,23 +123,29 @@ class Hold:
     def append(self, *records: bytes, type: int = 0, durability: str = "disk") -> int:
         """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server starts anew.
 
-        Several records go as lines, so none of them may have a line break.
+        A record may have any bytes, or none, and is stored as it is.
         """
-        headers = {"Idempotency-Key": uuid.uuid4().hex}
-        body = b"\n".join(records)
-        if len(records) != 1:
-            if not records or any(b"\n" in record for record in records):
-                raise ValueError("give one record, or several without line breaks")
-            headers["Content-Type"] = "application/x-ndjson"
-            body += b"\n"
+        if not records:
+            raise ValueError("give at least one record")
+        # A view counts bytes, also of an array of larger items, and cannot be made of a text or a number.
+        views = [memoryview(record) for record in records]
+        if len(views) == 1:
+            kind, body = "application/octet-stream", views[0].tobytes()
+        else:
+            kind, body = "application/x-loghold-records", b"".join(view.nbytes.to_bytes(4, "little") + view.tobytes() for view in views)
+        headers = {"Idempotency-Key": uuid.uuid4().hex, "Content-Type": kind}
         query = {"type": type, "durability": durability}
+
+        def send() -> dict[str, typing.Any]:
+            return self._json("POST", "log/records", query, body, headers)
+
         try:
-            answer = self._json("POST", "log/records", query, body, headers)
-        except ConnectionRefusedError:
-            raise
-        except (OSError, http.client.HTTPException):
+            answer = send()
+        except (OSError, http.client.HTTPException, Problem) as error:
+            if isinstance(error, ConnectionRefusedError) or not _is_unanswered(error):
+                raise
             # It may have been appended. The key says so to the server that answers next.
-            answer = self._again(lambda: self._json("POST", "log/records", query, body, headers))
+            answer = self._again(send)
         return int(answer["first"])
 
     def read(self, first: int | None = None, count: int = 1000) -> list[Record]:
@@ -142,26 +156,37 @@ class Hold:
     def follow(self, consumer: str, start: str | None = None) -> Iterator[Record]:
         """What this consumer has not seen, and then each record as it comes.
 
-        A new consumer begins with the first record, or at `start`: "end", or a time such as "15m" ago. When the server ends, it is tried again
-        for the time of `timeout`; then the exception comes. After a rollback it raises a `Problem` whose code is `rolled_back`: follow again.
+        A new consumer begins with the first record, or at `start`: "end", or a time such as "15m" ago. When the server ends, also behind a proxy,
+        it is tried again for the time of `timeout`; then the exception comes. After a rollback it raises a `Problem` whose code is `rolled_back`:
+        follow again.
         """
-        query = {"consumer": consumer, "start": start, "follow": ""}
+        query = {"consumer": consumer, "start": start, "follow": "true"}
         headers: dict[str, str] = {}
-        answer = self._ask("GET", "log/records", query, None, headers)
+
+        def connect() -> contextlib.closing[http.client.HTTPResponse]:
+            return self._ask("GET", "log/records", query, None, headers)
+
+        # A wrong address is reported at once. If a proxy answers, the address is right.
+        try:
+            answer = connect()
+        except Problem as problem:
+            if not _is_unanswered(problem):
+                raise
+            answer = self._again(connect)
         while True:
             with contextlib.suppress(OSError, http.client.HTTPException), answer as lines:
                 for record in _records(lines):
                     # Behind the last one that came, committed or not.
                     headers["Last-Event-ID"] = getattr(record.id, "at", str(record.id))
                     yield record
-            answer = self._again(lambda: self._ask("GET", "log/records", query, None, headers))
+            answer = self._again(connect)
 
     def commit(self, consumer: str, id: int) -> None:
         """Notes that a consumer is done with all records up to this one. Give it the `id` of a record as it came: that names it for good.
 
         While the server restarts, it tries again for the time of `timeout`, as `follow` does.
         """
-        path, position = f"log/consumers/{urllib.parse.quote(consumer)}", getattr(id, "at", id)
+        path, position = f"log/consumers/{urllib.parse.quote(consumer, safe='')}", getattr(id, "at", id)
         self._again(lambda: self._json("PUT", path, {"position": position}))
 
     def _again(self, call: Callable[[], T]) -> T:
@@ -170,8 +195,8 @@ class Hold:
         while True:
             try:
                 return call()
-            except (OSError, http.client.HTTPException):
-                if time.monotonic() > ends:
+            except (OSError, http.client.HTTPException, Problem) as error:
+                if not _is_unanswered(error) or time.monotonic() > ends:
                     raise
             time.sleep(0.1)
 
@@ -179,7 +204,7 @@ class Hold:
         self, method: str, path: str, query: dict[str, typing.Any], body: bytes | None = None, headers: dict[str, str] | None = None
     ) -> dict[str, typing.Any]:
         with self._ask(method, path, query, body, headers) as answer:
-            return typing.cast(dict[str, typing.Any], json.load(answer))
+            return _parsed(answer.status, answer.read())
 
     def _ask(
         self, method: str, path: str, query: dict[str, typing.Any], body: bytes | None = None, headers: dict[str, str] | None = None
@@ -192,17 +217,42 @@ class Hold:
         token["Connection"] = "close"
         connection.request(method, f"{self._url.path.rstrip('/')}/v1/{path}?{given}", body, {**(headers or {}), **token})
         answer = connection.getresponse()
-        if answer.status >= 400:
+        if answer.status >= 300:
             with answer:
-                problem = json.load(answer)
-            raise Problem(answer.status, problem["code"], problem["detail"])
+                raise _problem_of(answer)
         return contextlib.closing(answer)
+
+
+def _is_unanswered(error: Exception) -> bool:
+    """Whether the server gave no answer of its own, so that it may be starting again."""
+    return not isinstance(error, Problem) or error.code == "gateway"
+
+
+def _problem_of(answer: http.client.HTTPResponse) -> Problem:
+    """The reason of a refusal. A proxy gives its reasons in any form."""
+    body = answer.read()
+    if answer.headers.get_content_type() == "application/problem+json":
+        with contextlib.suppress(Problem, KeyError):
+            problem = _parsed(answer.status, body)
+            return Problem(answer.status, problem["code"], problem["detail"])
+    code = "gateway" if answer.status in GATEWAY_STATUSES else "not_loghold"
+    return Problem(answer.status, code, f"a proxy or another program answers with {answer.status} {answer.reason}")
+
+
+def _parsed(status: int, text: bytes) -> dict[str, typing.Any]:
+    with contextlib.suppress(ValueError):
+        if isinstance(value := json.loads(text), dict):
+            return value
+    raise Problem(status, "not_loghold", f"the answer is not one of Loghold: {text[:100]!r}")
 
 
 def _records(lines: Iterable[bytes]) -> Iterator[Record]:
     for line in lines:
+        if not line.endswith(b"\n"):
+            # A proxy may end its answer in an orderly way when the server ends within a record.
+            raise http.client.IncompleteRead(line)
         if line.strip():
-            told = json.loads(line)
+            told = _parsed(http.HTTPStatus.OK, line)
             if "problem" in told:
                 problem = told["problem"]
                 raise Problem(problem["status"], problem["code"], problem["detail"])
