@@ -77,6 +77,11 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations: {code: job_failing, summary: "A sealer or follower fails on {{ $labels.instance }}"}
+      - alert: LogholdTableFailing
+        expr: loghold_condition{code="table_failing"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations: {code: table_failing, summary: "The tables of a log on {{ $labels.instance }} cannot be read"}
       - alert: LogholdLogNotTrimmed
         expr: loghold_condition{code="log_not_trimmed"} > 0
         for: 1h

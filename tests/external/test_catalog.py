@@ -177,7 +177,7 @@ def test_each_record_is_in_a_table_once_while_it_is_appended_sealed_and_compacte
     reader.close()
 
 
-def test_two_tables_of_a_query_come_from_one_moment(weather: Weather, serve: Callable[..., str]) -> None:
+def test_each_table_has_every_record_that_was_acknowledged_before_it_is_loaded(weather: Weather, serve: Callable[..., str]) -> None:
     address = serve()
     weather.append(CHUNK)
     tables = f"http://{address}/v1/namespaces/weather/tables"
@@ -187,11 +187,9 @@ def test_two_tables_of_a_query_come_from_one_moment(weather: Weather, serve: Cal
         found: str = answer(f"{tables}/{name}")["metadata"]["snapshots"][0]["summary"]["total-records"]
         return found
 
-    before = rows("raw")
+    assert rows("raw") == str(5 + CHUNK)
     weather.append(3)
-    # The first query, which has read one table, now reads the other. The next query reads the first table
-    # again.
-    assert rows("readings") == before == str(5 + CHUNK)
+    # The catalog cannot know whether this request belongs to the same query, or to the same client.
     assert rows("readings") == rows("raw") == str(8 + CHUNK)
 
 

@@ -119,13 +119,33 @@ impl ManifestChain {
     /// the store has this manifest now, and false if it has another one with this number. The chain contains
     /// whichever is stored.
     ///
+    /// A published manifest stays for ever, and one that breaks a rule makes the store unreadable. So it is
+    /// checked before it is written, by the rules with which every reader checks it:
+    ///
+    /// 1. It is consistent in itself, and decodes to itself.
+    /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset.
+    /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
+    /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
+    ///
+    /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
+    ///
     /// # Errors
-    /// Those of [`ManifestChain::next_after`].
+    /// [`Error::Damaged`] when the manifest breaks a rule, and nothing was written; those of
+    /// [`ManifestChain::next_after`].
+    ///
+    /// # Panics
+    /// If the manifest decodes to another one, which is a bug in its encoding.
     pub fn publish(&mut self, manifest: &Manifest) -> Result<bool, Error> {
         let name = manifest_name(manifest.sequence);
         let bytes = manifest.encode();
-        // A published manifest stays for ever, so this is the last chance to find a mistake in it.
-        Manifest::decode(&name, &bytes)?;
+        assert_eq!(Manifest::decode(&name, &bytes)?, *manifest, "a manifest decodes to itself");
+        if manifest.sequence > self.next_sequence() {
+            self.refresh()?;
+        }
+        if let Some(stored) = self.manifests.get(cast(manifest.sequence - 1)) {
+            return Ok(stored == manifest);
+        }
+        self.replaced(manifest).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
         let put = self.store.place().put_new(&name, bytes.into());
         // A response may have been lost, or another writer was first: the stored manifest decides.
         match (self.read_next()?, put) {
@@ -256,6 +276,18 @@ impl ManifestChain {
             chunk.is_some_and(|chunk| chunk.last_transid < transid || chunk.last_block < block)
         };
         self.manifests.get(*self.live.get(self.live.partition_point(is_before))?)
+    }
+
+    /// Returns true if no other chunk has replaced this one.
+    pub fn is_live(&self, chunk: &Manifest) -> bool {
+        self.live_from(chunk.first_transid, 0).is_some_and(|live| live.chunk == chunk.chunk)
+    }
+
+    /// Returns true if a manifest would come next, but that it is a compaction of chunks of which some are
+    /// replaced already.
+    pub(crate) fn has_lost_race(&self, manifest: &Manifest) -> bool {
+        let replaced: BTreeSet<&String> = self.manifests.iter().flat_map(|known| &known.replaces).collect();
+        manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced.contains(id))
     }
 
     /// Returns the range of `live` that a manifest replaces, or what is wrong with the manifest.
@@ -454,10 +486,34 @@ mod tests {
         assert_eq!(blocks(chain.live_from(1, 30)), Some((30, 39)));
         assert_eq!(blocks(chain.live_from(41, 0)), None);
         assert_eq!((chain.sealed_len(), blocks(chain.head())), (4, Some((30, 39))));
-        assert!(
-            chain
-                .publish(&Manifest { sequence: 6, previous: chain.last().map(Manifest::digest), ..both })
-                .is_err()
-        );
+        let again = Manifest { sequence: 6, previous: chain.last().map(Manifest::digest), ..both };
+        assert!(chain.publish(&again).is_err());
+        assert_eq!(ManifestChain::of(&store).next_after(0).unwrap().len(), 5, "a new reader still opens it");
+    }
+
+    #[test]
+    fn a_manifest_that_breaks_a_rule_is_never_written() {
+        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let mut chain = ManifestChain::of(&store);
+        let first = manifest(None, 0, 9);
+        assert!(chain.publish(&first).unwrap());
+        let good = manifest(Some(&first), 10, 19);
+        let changes: [fn(&mut Manifest); 6] = [
+            |m| m.sequence = 3,
+            |m| m.previous = Some("0".repeat(64)),
+            |m| m.dataset = "other".to_owned(),
+            |m| m.first_transid += 1,
+            |m| m.first_block -= 1,
+            |m| m.replaces = vec!["0".repeat(64)],
+        ];
+        for (number, change) in changes.into_iter().enumerate() {
+            let mut bad = good.clone();
+            change(&mut bad);
+            bad.chunk = bad.computed_id().unwrap().to_hex();
+            assert!(matches!(chain.publish(&bad), Err(Error::Damaged { .. })), "change {number}");
+            assert_eq!(store.place().list(MANIFESTS, "").unwrap().len(), 1, "change {number}");
+        }
+        assert!(chain.publish(&first).unwrap() && !chain.publish(&manifest(None, 0, 8)).unwrap());
+        assert!(chain.publish(&good).unwrap());
     }
 }

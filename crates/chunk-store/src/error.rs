@@ -91,7 +91,7 @@ pub enum Halt {
     /// another log.
     #[error(
         "record {sealed} was sealed, and the log (which ends at {}) does not hold it any more: it was rolled back \
-         below what was final, or it is another log",
+         or restored, or it is another log. `loghold store continue` keeps the records of both",
         or_none(*last)
     )]
     LogDiffers {
@@ -101,7 +101,9 @@ pub enum Halt {
         last: Option<TransId>,
     },
     /// Records were trimmed before they were sealed.
-    #[error("record {next} was trimmed before it was sealed: the log begins at {first}")]
+    #[error(
+        "record {next} was trimmed before it was sealed: the log begins at {first}. `loghold store continue --force` accepts the loss"
+    )]
     TrimmedUnsealed {
         /// The first record that is missing.
         next: TransId,

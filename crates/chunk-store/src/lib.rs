@@ -8,6 +8,8 @@
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and what each contains |
 //! | [`ChunkId`] | the digest of a chunk's content |
 //! | [`Origin`], [`compare_log`] | whether a log is the one that was sealed into the store |
+//! | [`Role`], [`register`] | the parts that read that log |
+//! | [`inspect`], [`repair`] | what is wrong with the manifests of a store |
 //! | [`Error`] | what can go wrong |
 //!
 //! ```
@@ -23,7 +25,11 @@ mod chain;
 mod checkpoint;
 mod disk_place;
 mod error;
+mod history;
+mod inspection;
 mod manifest;
+mod note;
+mod origin;
 mod place;
 mod remote_place;
 mod roles;
@@ -32,10 +38,12 @@ mod store;
 
 pub use chain::ManifestChain;
 pub use error::{Error, Halt};
+pub use inspection::{Begun, Inspection, Problem, Problems, inspect, repair};
 pub use manifest::{ChunkId, FileEntry, FileKind, Manifest};
 /// The library whose clients [`Store::of_client`] takes.
 pub use object_store;
+pub use origin::{Join, Origin};
 pub use place::{Copies, Created, Dated, Place};
 pub use roles::{Role, is_sealer, open_consumer, register, slowest_relay};
-pub use same_log::{Origin, compare_log, record_digest};
+pub use same_log::{compare_log, record_digest};
 pub use store::{Checked, Reach, Store, missing_dir};

@@ -1,16 +1,18 @@
 //! Compaction: merges small chunks into larger ones. The new manifest names the chunks that it replaces.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch, new_null_array};
 use arrow_schema::{ArrowError, Field, Schema, SchemaRef};
-use chunk_store::{Error, FileEntry, Manifest, ManifestChain, Store};
+use chunk_store::{Error, FileEntry, Manifest, ManifestChain, Origin, Store};
 
 use crate::field_ids::FieldIds;
 use crate::parquet_file;
 use crate::plan::Plan;
-use crate::sealing::{Encoding, Files, set_id_and_path};
+use crate::resume_point::expect_dataset;
+use crate::sealing::{Encoding, Files, assert_has_all_records, reserve_directory, set_id_and_path};
 use crate::tables::Filled;
 
 /// How often another writer may publish first before the compaction gives up.
@@ -25,25 +27,61 @@ pub struct Compaction {
     pub chunks_min: usize,
 }
 
+/// What became of one run of small chunks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compacted {
+    /// This chunk has replaced them.
+    Merged(Box<Manifest>),
+    /// Another compaction had replaced some of the chunks with these blocks, so the run was skipped.
+    Overtaken(RangeInclusive<u64>),
+}
+
 /// Merges small chunks that follow each other, and returns the manifests of the new ones.
 ///
-/// A sealer may run at the same time. Chunks are replaced at the moment when the new manifest is written.
+/// Sealers and other compactions may run at the same time. Chunks are replaced at the moment when the new
+/// manifest is written.
 ///
 /// # Errors
-/// [`Error::Damaged`] when a chunk differs from its manifest; [`Error::Store`].
+/// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also when other writers
+/// were first so often that the compaction gave up.
 pub fn compact(plan: &Plan, store: &Store, compaction: Compaction) -> Result<Vec<Manifest>, Error> {
+    let mut written = Vec::new();
+    compact_each(plan, store, compaction, &mut |compacted| {
+        if let Compacted::Merged(manifest) = compacted {
+            written.push(*manifest);
+        }
+    })?;
+    Ok(written)
+}
+
+/// Like [`compact`], and reports each run of chunks as soon as it is merged or skipped.
+///
+/// # Errors
+/// Those of [`compact`].
+pub fn compact_each(
+    plan: &Plan,
+    store: &Store,
+    compaction: Compaction,
+    report: &mut dyn FnMut(Compacted),
+) -> Result<(), Error> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
-    let runs = runs(&chain.live(), compaction);
-    let mut written = Vec::new();
-    for run in runs {
-        for (run, columns) in by_types(store, run)? {
+    expect_dataset(plan, &chain)?;
+    Origin::of(&mut chain)?.expect_whole()?;
+    let field_ids = FieldIds::of(&chain)?;
+    for run in runs(&chain.live(), compaction) {
+        for (run, columns) in by_types(store, &field_ids, run)? {
+            let Some((first, last)) = run.first().zip(run.last()) else { continue };
             if run.len() >= compaction.chunks_min.max(2) {
-                written.extend(replace(plan, &mut chain, &run, &columns)?);
+                report(match replace(plan, &mut chain, &run, &columns)? {
+                    Some(manifest) => Compacted::Merged(Box::new(manifest)),
+                    None => Compacted::Overtaken(first.first_block..=last.last_block),
+                });
             }
         }
     }
-    Ok(written)
+    Ok(())
 }
 
 /// Groups the chunks to merge: they keep their records in the same way, and are small enough together.
@@ -86,6 +124,9 @@ fn replace(
 ) -> Result<Option<Manifest>, Error> {
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
     let store = chain.store().clone();
+    if !is_still_live(chain, run)? {
+        return Ok(None);
+    }
     let (files, entries) = encode_run(chain, run, columns)?;
     let mut manifest = Manifest {
         files: entries,
@@ -98,22 +139,45 @@ fn replace(
     // In SQD's layout the new chunk gets the top directory of the first one.
     let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first.first_block);
     set_id_and_path(plan, &mut manifest, top)?;
+    assert_has_all_rows(&manifest, run);
+    if !is_still_live(chain, run)? {
+        return Ok(None);
+    }
+    reserve_directory(&store, plan, &mut manifest)?;
     for (name, bytes) in files {
         store.place().put(&manifest.object_name(&name), bytes)?;
     }
     store.verify(&manifest)?;
     for _ in 0..RACES_MAX {
+        if !is_still_live(chain, run)? {
+            return Ok(None);
+        }
         manifest.sequence = chain.next_sequence();
         manifest.previous = chain.last().map(Manifest::digest);
         if chain.publish(&manifest)? {
             return Ok(Some(manifest));
         }
-        let live = chain.live();
-        if !manifest.replaces.iter().all(|id| live.iter().any(|chunk| chunk.chunk == *id)) {
-            return Ok(None);
-        }
     }
-    Ok(None)
+    let blocks = format!("{}..={}", first.first_block, last.last_block);
+    let what = format!("merging blocks {blocks} was given up: other writers were first {RACES_MAX} times");
+    Err(Error::Store { what, is_transient: true })
+}
+
+/// Reads the chain to its end, and returns true if no other compaction has replaced one of these chunks.
+fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Result<bool, Error> {
+    chain.refresh()?;
+    Ok(run.iter().all(|chunk| chain.is_live(chunk)))
+}
+
+/// Checks that each file of a merged chunk has as many rows as the files that it replaces.
+fn assert_has_all_rows(merged: &Manifest, run: &[Manifest]) {
+    assert_has_all_records(merged);
+    let mut rows: BTreeMap<&String, u64> = BTreeMap::new();
+    for (name, file) in run.iter().flat_map(|chunk| &chunk.files) {
+        *rows.entry(name).or_default() += file.rows;
+    }
+    let merged: BTreeMap<&String, u64> = merged.files.iter().map(|(name, file)| (name, file.rows)).collect();
+    assert_eq!(merged, rows, "a compaction keeps every row");
 }
 
 /// Encodes the rows of all chunks by file. Each file has all columns that it has in any of the chunks.
@@ -145,13 +209,18 @@ fn encode_run(
 type Columns = BTreeMap<String, SchemaRef>;
 
 /// Splits a run of chunks where a column changes its type, because a file cannot have both types.
-fn by_types(store: &Store, run: Vec<Manifest>) -> Result<Vec<(Vec<Manifest>, Columns)>, Error> {
+fn by_types(
+    store: &Store,
+    field_ids: &FieldIds,
+    run: Vec<Manifest>,
+) -> Result<Vec<(Vec<Manifest>, Columns)>, Error> {
     let mut parts: Vec<(Vec<Manifest>, Columns)> = Vec::new();
     for chunk in run {
         let mut own = Columns::new();
         for name in chunk.files.keys() {
             // Older files have no column numbers, and the new file gets its own.
             let schema = parquet_file::stored_schema(store, &chunk, name)?;
+            field_ids.expect_known(&chunk, name, &schema)?;
             let fields =
                 schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
             own.insert(name.clone(), Arc::new(Schema::new(fields.collect::<Vec<_>>())));

@@ -59,7 +59,7 @@ impl SealedTables {
     pub(crate) fn dataset(&mut self) -> Result<Dataset, Error> {
         let chain = &self.chain;
         if self.known.sequence != chain.next_sequence() {
-            let known = self.field_ids.take().map_or_else(|| FieldIds::of(chain), Ok)?;
+            let known = self.field_ids.take().map_or_else(|| FieldIds::checked(chain), Ok)?;
             let field_ids = self.field_ids.insert(known.refreshed(chain)?);
             self.known = Dataset {
                 tables: Arc::new(field_ids.tables.clone()),

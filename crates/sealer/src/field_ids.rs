@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
-use chunk_store::{Error, ManifestChain, Store};
+use chunk_store::{Error, Manifest, ManifestChain, Store};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 
@@ -87,6 +87,65 @@ impl FieldIds {
         Ok(ids)
     }
 
+    /// Like [`FieldIds::of`], and checks that the last chunk needs no object that is missing.
+    pub(crate) fn checked(chain: &ManifestChain) -> Result<FieldIds, Error> {
+        let ids = FieldIds::of(chain)?;
+        ids.expect_complete(chain, 1)?;
+        Ok(ids)
+    }
+
+    /// Checks that the newest chunks have no columns of an object that is missing. A substitute for it could
+    /// give their numbers to other columns.
+    fn expect_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
+        for chunk in chain.live().into_iter().rev().take(chunks) {
+            for file in chunk.files.keys() {
+                match stored_schema(chain.store(), chunk, file) {
+                    Ok(schema) => self.expect_known(chunk, file, &schema)?,
+                    // A lost file is reported to those who read it, and says nothing about the columns.
+                    Err(Error::Damaged { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no object follows one that is missing.
+    pub(crate) fn expect_no_later(&self, store: &Store) -> Result<(), Error> {
+        let number =
+            |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
+        let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
+        let next = object_name(self.known + 1);
+        match last.filter(|last| *last > self.known + 1) {
+            // Sealers may have written both since the columns were read.
+            Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
+                Err(Error::damaged(next, format!("it is missing, and {} is there", object_name(last))))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that each numbered column of a file is listed with its number and its type.
+    pub(crate) fn expect_known(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
+        let known = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
+        for field in schema.fields() {
+            let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };
+            let (name, kind, path) = (field.name(), type_name(field.data_type()), chunk.object_name(file));
+            let Some(column) = known.iter().find(|column| column.name == *name) else {
+                let what =
+                    format!("it is missing: {path} has the column {name}, which no other object lists");
+                return Err(Error::damaged(object_name(self.known + 1), what));
+            };
+            // In stores of the first releases a column could change its type.
+            if column.id.to_string() != *id || (self.types == TypeSet::Common && column.kind != kind) {
+                let listed = format!("it has the column {name} as number {} and {}", column.id, column.kind);
+                let what = format!("{listed}, and {path} has it as number {id} and {kind}");
+                return Err(Error::damaged(object_name(self.known), what));
+            }
+        }
+        Ok(())
+    }
+
     /// Reads what was written since, and completes the types of all columns.
     pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
         self.refresh(chain.store())?;
@@ -124,6 +183,8 @@ impl FieldIds {
             let before = self.known;
             self.refresh(store)?;
             if self.known == before {
+                self.expect_no_later(store)?;
+                self.expect_complete(chain, FILES_MAX)?;
                 // If another sealer was first, its object is read next.
                 store.place().put_new(&object_name(self.known + 1), self.encode(tables).into())?;
                 self.refresh(store)?;

@@ -12,6 +12,8 @@
 //! | [`LiveStore`] | the same as objects, for engines that read files |
 //! | [`Dataset`], [`SealedTables`] | the same as Iceberg tables |
 //! | [`compact`] | merges small chunks |
+//! | [`audit`] | verifies a store, and names what is missing |
+//! | [`continue_store`] | lets a new or restored log continue a store |
 //! | [`Store`] | where chunks are stored |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and one chunk of it |
 //! | [`Error`], [`Halt`] | what can go wrong, and why sealing stopped |
@@ -51,16 +53,19 @@
 //! ```
 
 mod async_sealer;
+mod audit;
 mod avro;
 mod cells;
 mod column;
 mod column_ranges;
 mod compact;
+mod continuation;
 mod dataset;
 mod field_ids;
 mod iceberg;
 mod json;
 mod json_path;
+mod kept_heads;
 mod live_store;
 mod parquet_file;
 mod plan;
@@ -79,13 +84,15 @@ mod walk;
 mod why;
 
 pub use async_sealer::AsyncSealer;
+pub use audit::{Audit, Depth, audit};
 pub use chunk_store::{
-    Checked, ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Place, Store,
-    compare_log, is_sealer, object_store,
+    Checked, ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Place, Problem,
+    Store, compare_log, is_sealer, object_store,
 };
 pub use column::{Column, ColumnKind, Decimal};
 pub use column_ranges::{Footers, ReadFooters};
-pub use compact::{Compaction, compact};
+pub use compact::{Compacted, Compaction, compact, compact_each};
+pub use continuation::{Continuation, Continued, continue_store};
 pub use dataset::{Dataset, SealedTables};
 pub use iceberg::{IcebergFiles, IcebergManifests, IcebergTable, write_iceberg};
 pub use json_path::JsonPath;

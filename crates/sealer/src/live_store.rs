@@ -1,10 +1,9 @@
 //! `LiveStore`: a sealed store with the unsealed records of its log, for query engines.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::future::ready;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use chunk_store::object_store::memory::InMemory;
@@ -13,24 +12,23 @@ use chunk_store::object_store::{
     self, CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult,
 };
-use chunk_store::{Error, Manifest, Store};
+use chunk_store::{Error, Halt, Manifest, Origin, Store};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use host::{Clock, locked};
-use rtrans::{Place, Reader};
+use rtrans::{Place, Reader, TransId};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
 use crate::dataset::{Dataset, SealedTables};
 use crate::field_ids::{FieldIds, TableColumns};
+use crate::kept_heads::KeptHeads;
 use crate::plan::{Layout, Plan};
 use crate::resume_point::ResumePoint;
 use crate::scout::has_record;
 use crate::sealing::{Base, Made, make};
 
-/// How long older tables of unsealed records stay readable after a newer one was made, and up to which total
-/// size.
-const TABLES_TIME: Duration = Duration::from_mins(10);
-const TABLES_BYTES_MAX: u64 = 256 << 20;
+/// How often a look begins again because records were sealed and trimmed, or rolled back, while it read them.
+const RACES_MAX: usize = 16;
 
 /// The store of a plan in which each record exists exactly once: in a live chunk, or in a table that is made
 /// from the log whenever the store is listed. Any engine can read it by file names.
@@ -39,6 +37,8 @@ const TABLES_BYTES_MAX: u64 = 256 << 20;
 /// that a compaction has replaced. The unsealed records follow, in files like those of a chunk. Their
 /// directory has a name that ends in `-head` and changes with every record, so an engine reads exactly the
 /// records that it has listed.
+///
+/// A log with another history than the sealed records is never shown with them. Listings then fail.
 ///
 /// Writes go to the underlying store unchanged.
 #[derive(Clone, Debug)]
@@ -62,8 +62,8 @@ struct State {
     log: Reader,
     /// The tables of the unsealed records.
     head: Option<Head>,
-    /// The tables that can be read, the newest last: when they were made, their size, and their files.
-    kept: VecDeque<(Duration, u64, Arc<Manifest>)>,
+    kept: KeptHeads,
+    origin: Origin,
 }
 
 struct Head {
@@ -85,11 +85,17 @@ impl LiveStore {
         sealed: &Store,
         log: Reader,
     ) -> LiveStore {
-        let state = State { sealed: SealedTables::of(sealed), log, head: None, kept: VecDeque::new() };
+        let (kept, origin) = (KeptHeads::default(), Origin::default());
+        let state = State { sealed: SealedTables::of(sealed), log, head: None, kept, origin };
         let (clock, tables) = (Clock::system(), InMemory::new());
         LiveStore {
             shared: Arc::new(Shared { store, prefix, plan, clock, state: Mutex::new(state), tables }),
         }
+    }
+
+    /// Returns the plan by which the log is sealed.
+    pub fn plan(&self) -> &Plan {
+        &self.shared.plan
     }
 
     /// Lists the store. The chain is read first, then the log, and the objects last, so that each record is
@@ -128,6 +134,24 @@ impl LiveStore {
         .await
     }
 
+    /// Checks that the store can be read, that the log continues it, and that no record is missing between them.
+    /// This makes no tables, so it costs little.
+    ///
+    /// # Errors
+    /// [`Error::Halted`] and [`Error::Damaged`] when listings fail for such a reason; errors of the store and the
+    /// log.
+    pub async fn check(&self) -> Result<(), Error> {
+        let shared = Arc::clone(&self.shared);
+        let check = move || {
+            let mut state = locked(&shared.state);
+            shared.refresh(&mut state, |shared, state| shared.join(state).map(drop))?;
+            state.sealed.dataset().map(drop)
+        };
+        spawn_blocking(check)
+            .await
+            .map_err(|error| Error::Store { what: error.to_string(), is_transient: false })?
+    }
+
     /// Reads what is new in the store and the log, and returns what `show` finds then.
     async fn look<T: Send + 'static>(
         &self,
@@ -136,7 +160,7 @@ impl LiveStore {
         let shared = Arc::clone(&self.shared);
         let look = move || {
             let mut state = locked(&shared.state);
-            shared.refresh(&mut state)?;
+            shared.refresh(&mut state, Shared::make_head)?;
             show(&mut state)
         };
         let unread = |error: Error| object_store::Error::Generic { store: "log", source: Box::new(error) };
@@ -145,12 +169,62 @@ impl LiveStore {
 }
 
 impl Shared {
-    /// Reads what is new, and makes tables of the unsealed records if they have changed.
-    fn refresh(&self, state: &mut State) -> Result<(), Error> {
-        state.sealed.chain.refresh()?;
-        state.log.refresh()?;
+    /// Reads what is new, and then does `work`. That is repeated if a sealer or a rollback came in between.
+    fn refresh(
+        &self,
+        state: &mut State,
+        work: fn(&Shared, &mut State) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        // A backup may have been put in the log's place.
+        if let Err(rtrans::Error::Replaced { path }) = state.log.expect_in_place() {
+            (state.log, state.head) = (Reader::open(path)?, None);
+        }
+        let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+        for _ in 0..RACES_MAX {
+            state.sealed.chain.refresh()?;
+            state.log.refresh()?;
+            let (known, began) = (state.sealed.chain.next_sequence(), state.log.moment());
+            let made = work(self, state);
+            if let Err(Error::Halted(Halt::TrimmedUnsealed { .. })) = made {
+                state.sealed.chain.refresh()?;
+                if state.sealed.chain.next_sequence() != known {
+                    continue;
+                }
+            }
+            match state.log.expect_kept(any, began) {
+                Err(rtrans::Error::RolledBack { .. }) => state.head = None,
+                _ => return made,
+            }
+        }
+        let what = "reading the unsealed records: the log was trimmed or rolled back all the time".to_owned();
+        Err(Error::Store { what, is_transient: true })
+    }
+
+    /// Returns where the log continues the store, and checks that it has all records that the store lacks. An
+    /// empty store begins where the log does, unless a sealer had put earlier records into it.
+    fn join(&self, state: &mut State) -> Result<Option<ResumePoint>, Error> {
+        let resume =
+            ResumePoint::to_read(&self.plan, &mut state.sealed.chain, &mut state.origin, &state.log)?;
+        let Some(resume) = resume else { return Ok(None) };
+        let (next, first) = (resume.in_log, state.log.first_id());
+        if next < first {
+            return Err(Halt::TrimmedUnsealed { next, first }.into());
+        }
+        if state.sealed.chain.head().is_none()
+            && first > TransId::FIRST
+            && let Some(position) =
+                state.log.consumer_status(&self.plan.consumer)?.and_then(|own| own.position)
+            && state.sealed.chain.store().manifest(1)?.is_none()
+        {
+            return Err(Halt::StoreBehind { position, sealed: None }.into());
+        }
+        Ok(Some(resume))
+    }
+
+    /// Makes tables of the unsealed records, if they have changed.
+    fn make_head(&self, state: &mut State) -> Result<(), Error> {
+        let resume = self.join(state)?;
         let (chain, log) = (&state.sealed.chain, &state.log);
-        let resume = ResumePoint::to_read(&self.plan, chain.head(), log)?;
         let Some((resume, last)) = resume.zip(log.last()).filter(|(resume, last)| *last >= resume.in_log)
         else {
             state.head = None;
@@ -176,7 +250,7 @@ impl Shared {
             let path = self.path(&manifest.object_name(&name));
             runtime.block_on(self.tables.put(&path, bytes.into())).map_err(|error| unkept(&error))?;
         }
-        for old in state.keep(&manifest, self.clock.monotonic()) {
+        for old in state.kept.add(&manifest, self.clock.monotonic()) {
             for name in old.files.keys() {
                 let path = self.path(&old.object_name(name));
                 runtime.block_on(self.tables.delete(&path)).map_err(|error| unkept(&error))?;
@@ -201,24 +275,6 @@ impl Shared {
             Layout::Sqd => dir.first().is_some_and(|top| top.bytes().all(|byte| byte.is_ascii_digit())),
         };
         !is_of_chunk || chunks.contains(&dir.join("/"))
-    }
-}
-
-impl State {
-    /// Adds new tables, and returns the old ones that are to be deleted.
-    fn keep(&mut self, new: &Arc<Manifest>, now: Duration) -> Vec<Arc<Manifest>> {
-        self.kept.push_back((now, new.bytes(), Arc::clone(new)));
-        let mut all: u64 = self.kept.iter().map(|(_, bytes, _)| bytes).sum();
-        let mut old = Vec::new();
-        // The previous tables always stay, because they were listed until now.
-        while self.kept.len() > 2
-            && let Some((at, bytes, _)) = self.kept.front()
-            && (now.saturating_sub(*at) > TABLES_TIME || all > TABLES_BYTES_MAX)
-        {
-            all -= bytes;
-            old.extend(self.kept.pop_front().map(|(.., manifest)| manifest));
-        }
-        old
     }
 }
 

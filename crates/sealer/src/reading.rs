@@ -1,7 +1,7 @@
 //! `Reading`: reads the chunks of a dataset and then its log in one sequence, while both grow. A record that
 //! moves from the log into a chunk in the meantime is returned once.
 
-use chunk_store::{Error, ManifestChain, Store};
+use chunk_store::{Error, Halt, ManifestChain, Origin, Store};
 use std::collections::VecDeque;
 use std::iter;
 use std::ops::Range;
@@ -115,6 +115,7 @@ impl Covered {
 /// differently. So no record is returned twice, and records that are missing are reported.
 pub struct Reading {
     chain: ManifestChain,
+    origin: Origin,
     head: Option<(Plan, Reader)>,
     wanted: Range<u64>,
     /// The next record to return.
@@ -157,7 +158,16 @@ impl Reading {
     pub fn new(store: &Store, head: Option<(Plan, Reader)>, blocks: Range<u64>) -> Reading {
         let phase = if blocks.is_empty() { Phase::Done } else { Phase::Between };
         let chain = ManifestChain::of(store);
-        Reading { chain, head, wanted: blocks, next: TransId::FIRST, phase, covered: Covered::default() }
+        let origin = Origin::default();
+        Reading {
+            chain,
+            origin,
+            head,
+            wanted: blocks,
+            next: TransId::FIRST,
+            phase,
+            covered: Covered::default(),
+        }
     }
 
     /// Returns what was covered so far.
@@ -174,7 +184,8 @@ impl Reading {
     /// range.
     ///
     /// # Errors
-    /// [`Error::Damaged`] when a chunk differs from its manifest; [`Error::Store`], [`Error::Log`]. After a
+    /// [`Error::Damaged`] when a chunk differs from its manifest; [`Error::Halted`] when the log has another
+    /// history than the chunks; [`Error::Store`], [`Error::Log`]. After a
     /// transient error the call can be repeated, and continues with the same line.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
         loop {
@@ -242,20 +253,32 @@ impl Reading {
             self.next = self.next.max(TransId::new(wanted).unwrap_or(TransId::FIRST));
         }
         log.refresh()?;
-        let Some(resume) = ResumePoint::to_read(plan, sealed, log)? else {
+        let (known, began) = (self.chain.next_sequence(), log.moment());
+        let resume = ResumePoint::to_read(plan, &mut self.chain, &mut self.origin, log)?;
+        if self.chain.next_sequence() != known {
+            // The next record may be in one of the new chunks.
+            return Ok(true);
+        }
+        let Some(resume) = resume else {
             // Other machines have sealed more than this log contains. It may catch up.
-            return match log.follow(TransId::after(log.last())).next_within(timeout) {
+            return match log.follow(log.next_id()).next_within(timeout) {
                 Ok(_) | Err(rtrans::Error::RolledBack { .. } | rtrans::Error::Trimmed { .. }) => Ok(false),
                 Err(error) => Err(error.into()),
             };
         };
         let types = FieldIds::of(&self.chain)?.types;
         let base = Base::of(&self.chain, resume);
-        let walk = match log.last() {
-            Some(last) if last >= resume.in_log => base.walk_to(plan, log, last)?,
-            _ => base.walk(plan),
+        let last = log.last().filter(|last| *last >= resume.in_log);
+        let walk = match last.map(|last| base.walk_to(plan, log, last)) {
+            // The follower finds out whether trimmed records were sealed in the meantime.
+            None | Some(Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) => base.walk(plan),
+            Some(walk) => walk?,
         };
         let follow = log.follow(resume.to_log(self.next));
+        // The follower only reports later rollbacks.
+        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
+            return Ok(true);
+        }
         let head = Head { resume, follow, walk, types, rows: VecDeque::new() };
         self.phase = Phase::Log(Box::new(head));
         Ok(true)
@@ -271,8 +294,7 @@ impl Reading {
                 Ok(None) => return Ok(None),
                 Ok(Some(record)) => {
                     let id = head.resume.to_store(record.id);
-                    let record = Record { id, ..record };
-                    match rows_of(plan, head.types, &mut head.walk, record) {
+                    match rows_of(plan, head.types, &mut head.walk, record, id) {
                         Ok(rows) => head.rows.extend(rows),
                         Err(error) => {
                             // The next call reads this record again.
@@ -333,16 +355,22 @@ impl Reading {
     }
 }
 
-/// Returns the lines that a chunk with this record would have.
-fn rows_of(plan: &Plan, types: TypeSet, walk: &mut Walk, record: Record) -> Result<Vec<Line>, Error> {
+/// Returns the lines that a chunk would have in which this record of the log has the number `id`.
+fn rows_of(
+    plan: &Plan,
+    types: TypeSet,
+    walk: &mut Walk,
+    record: Record,
+    id: TransId,
+) -> Result<Vec<Line>, Error> {
     let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
     // Only the sealer checks links. A reader returns what the log contains.
     let placed = walk.step_unlinked(plan, record.id, &document)?;
     if plan.raw_table().is_some() {
-        return Ok(vec![Line::Record { block: placed.block, record }]);
+        return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
     }
     let mut tables = Tables::new(plan, types, &Keys::All);
-    let Record { id, type_no, appended_at, ref bytes } = record;
+    let Record { type_no, appended_at, ref bytes, .. } = record;
     let record = RecordRef { id, type_no, appended_at, bytes };
     tables.push(Row { placed: &placed, record, document: &document });
     let mut rows = ChunkRows::of(tables.finish()?);

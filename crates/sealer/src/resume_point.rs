@@ -1,10 +1,11 @@
 //! `ResumePoint`: where a log continues after the sealed records.
 //!
-//! The store numbers records like the log that was sealed first. Another machine may have the same blocks in
-//! a log with other record numbers. There the next block is found by its own number, and the walk over its
-//! records checks its link to the previous block.
+//! The store numbers records like the log that was sealed first. A log that continues the store later has other
+//! ids, and a note in the store says where it begins. Another machine may also have the same linked blocks in a
+//! log with other ids. There the next block is found by its own number, and the walk over its records checks its
+//! link to the previous block.
 
-use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, compare_log};
+use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, compare_log};
 use rtrans::{Reader, Record, TransId};
 
 use crate::json_path::Keys;
@@ -21,35 +22,64 @@ pub(crate) struct ResumePoint {
 }
 
 impl ResumePoint {
-    /// Returns the resume point for a log with the record numbers of the store. An empty store begins with
-    /// the first record that the log still has.
-    fn same(head: Option<&Manifest>, log: &Reader) -> ResumePoint {
-        let next = match head {
-            Some(head) => TransId::after(TransId::new(head.last_transid)),
-            None => log.first().unwrap_or_else(|| TransId::after(log.last())),
-        };
-        ResumePoint { in_log: next, in_store: next, is_by_block: false }
+    /// Returns the resume point at this record of the log. In an empty store a record keeps its id.
+    fn at(head: Option<&Manifest>, in_log: TransId) -> ResumePoint {
+        let in_store = head.map_or(in_log, |head| TransId::after(TransId::new(head.last_transid)));
+        ResumePoint { in_log, in_store, is_by_block: false }
     }
 
-    /// Finds the resume point. `None` while the log does not reach beyond what other machines have sealed.
+    /// Returns the resume point for a log with the record numbers of the store.
+    fn same(head: &Manifest) -> ResumePoint {
+        ResumePoint::at(Some(head), TransId::after(TransId::new(head.last_transid)))
+    }
+
+    /// Finds the resume point. `None` while the log has no record beyond the sealed ones, and lacks some of
+    /// these. The chain may grow by this.
     ///
     /// # Errors
-    /// [`Halt::LogDiffers`] when it is another log, and the plan does not link blocks;
-    /// [`Halt::TrimmedUnsealed`] when blocks are linked, and the next one was trimmed; [`Error::Log`].
+    /// [`Halt::LogDiffers`] when the log has another history, and the plan does not link blocks;
+    /// [`Halt::TrimmedUnsealed`] when blocks are linked, and the next one was trimmed; errors of the store and
+    /// the log.
     pub(crate) fn find(
         plan: &Plan,
-        head: Option<&Manifest>,
-        origin: &Origin,
+        chain: &mut ManifestChain,
+        origin: &mut Origin,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        let same = ResumePoint::same(head, log);
-        let Some(head) = head else { return Ok(Some(same)) };
-        let Some(hash) = head.last_hash.as_ref().filter(|_| plan.parent.is_some()) else {
-            return origin.compare(head, log).map(|()| Some(same));
+        if let Some((head, hash)) = linked(plan, chain.head()) {
+            return ResumePoint::by_block(plan, head, hash, log);
+        }
+        Ok(match origin.join(chain, log)? {
+            Join::At(in_log) => Some(ResumePoint::at(chain.head(), in_log)),
+            Join::Behind => None,
+        })
+    }
+
+    /// Finds the resume point without the store's notes. `None` where these would be needed.
+    pub(crate) fn by_last_record(
+        plan: &Plan,
+        head: Option<&Manifest>,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        let found = match (linked(plan, head), head) {
+            (Some((head, hash)), _) => ResumePoint::by_block(plan, head, hash, log),
+            (None, Some(head)) => compare_log(head, log).map(|()| Some(ResumePoint::same(head))),
+            (None, None) => Ok(Some(ResumePoint::at(None, log.first_id()))),
         };
-        // Any log with the same blocks may continue here.
-        let compared = compare_log(head, log);
-        let first = log.first().unwrap_or_else(|| TransId::after(log.last()));
+        match found {
+            Err(Error::Halted(_)) => Ok(None),
+            found => Ok(found?.filter(|resume| resume.in_log >= log.first_id())),
+        }
+    }
+
+    /// Finds the resume point of linked blocks. Any log with the same blocks may continue them.
+    fn by_block(
+        plan: &Plan,
+        head: &Manifest,
+        hash: &str,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        let (same, compared, first) = (ResumePoint::same(head), compare_log(head, log), log.first_id());
         let is_trimmed = match compared {
             Ok(()) if first <= same.in_log => return Ok(Some(same)),
             // Nothing was compared, because the log begins later.
@@ -58,22 +88,41 @@ impl ResumePoint {
             Err(error) => return Err(error),
         };
         let Some(in_log) = first_after(plan, log, head.last_block)? else { return Ok(None) };
-        if is_trimmed && !is_linked(plan, log, in_log, hash)? {
+        if is_trimmed && !matches!(link(plan, log, in_log, hash)?, Ok(true)) {
             return Err(Halt::TrimmedUnsealed { next: same.in_log, first }.into());
         }
         Ok(Some(ResumePoint { in_log, is_by_block: true, ..same }))
     }
 
-    /// Finds the resume point for a reader. Only the sealer judges whether the log is the right one.
+    /// Finds the resume point for a reader. It reports trimmed records when it reaches them, and checks no links
+    /// but the one between the store and another log.
+    ///
+    /// # Errors
+    /// Those of [`ResumePoint::find`]; [`Halt::ParentDiffers`] when the log is on another fork.
     pub(crate) fn to_read(
         plan: &Plan,
-        head: Option<&Manifest>,
+        chain: &mut ManifestChain,
+        origin: &mut Origin,
         log: &Reader,
     ) -> Result<Option<ResumePoint>, Error> {
-        match ResumePoint::find(plan, head, &Origin::default(), log) {
-            Err(Error::Halted(_)) => Ok(Some(ResumePoint::same(head, log))),
-            found => found,
+        expect_dataset(plan, chain)?;
+        let found = ResumePoint::find(plan, chain, origin, log);
+        origin.expect_whole()?;
+        match (found, linked(plan, chain.head())) {
+            (Err(Error::Halted(Halt::TrimmedUnsealed { .. })), Some((head, _))) => {
+                Ok(Some(ResumePoint::same(head)))
+            }
+            (Ok(Some(resume)), Some((_, hash))) if resume.is_by_block => {
+                link(plan, log, resume.in_log, hash)??;
+                Ok(Some(resume))
+            }
+            (found, _) => found,
         }
+    }
+
+    /// Returns what has to be added to an id of the log, modulo 2^64, to get the number in the store.
+    pub(crate) fn shift(self) -> u64 {
+        self.in_store.get().wrapping_sub(self.in_log.get())
     }
 
     /// Returns the number that a record of the log has in the store.
@@ -87,36 +136,45 @@ impl ResumePoint {
     }
 }
 
-/// Returns the log that the last chunk was made of. If blocks are linked none is needed, because any log with
-/// the same blocks may continue.
-pub(crate) fn origin(plan: &Plan, chain: &ManifestChain) -> Result<Origin, Error> {
-    let head = chain.head().filter(|_| plan.parent.is_none());
-    head.map_or_else(|| Ok(Origin::default()), |head| Origin::of(chain.store(), head))
+/// Returns the last chunk and its last hash, if blocks are linked.
+fn linked<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, &'a str)> {
+    let head = head.filter(|_| plan.parent.is_some())?;
+    Some((head, head.last_hash.as_deref()?))
 }
 
-/// Compares the chain with the plan, with the log's records, and with the position that the log keeps.
-/// Returns where the log continues, if it reaches that far.
+/// Checks that a store is empty, or has the plan's dataset.
+pub(crate) fn expect_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
+    let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
+    let what = format!("the store holds {:?}, the plan says {:?}", other.dataset, plan.dataset);
+    Err(Error::plan("dataset", what))
+}
+
+/// Compares the chain with the plan, with the log's records, and with the position that the log kept before the
+/// chain was read. Returns where the log continues, if it reaches that far. The chain may grow by this.
 ///
 /// # Errors
 /// [`Error::Plan`] when the store belongs to another dataset; [`Halt::StoreBehind`], [`Halt::LogDiffers`];
-/// [`Error::Log`].
+/// errors of the store and the log.
 pub(crate) fn check_compatibility(
     plan: &Plan,
-    chain: &ManifestChain,
-    origin: &Origin,
+    chain: &mut ManifestChain,
+    origin: &mut Origin,
     log: &Reader,
     position: Option<TransId>,
 ) -> Result<Option<ResumePoint>, Error> {
-    if let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) {
-        let what = format!("the store holds {:?}, the plan says {:?}", other.dataset, plan.dataset);
-        return Err(Error::plan("dataset", what));
+    expect_dataset(plan, chain)?;
+    let resume = ResumePoint::find(plan, chain, origin, log)?;
+    // Without links, the next record of such a log would be taken for a sealed one.
+    if let (None, Some(head), None) = (resume, chain.head(), linked(plan, chain.head())) {
+        let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+        return Err(Halt::LogDiffers { sealed, last: log.last() }.into());
     }
-    let resume = ResumePoint::find(plan, chain.head(), origin, log)?;
     // A log that was trimmed before its first chunk begins late, and has no position yet.
-    let sealed = resume.map_or_else(|| log.last(), |resume| chain.head().and(resume.in_log.previous()));
+    let sealed =
+        resume.map_or_else(|| log.next_id().previous(), |resume| chain.head().and(resume.in_log.previous()));
     match position.filter(|position| Some(*position) > sealed) {
         Some(position) => Err(Halt::StoreBehind { position, sealed }.into()),
-        None => Ok(resume),
+        None => origin.expect_whole().map(|()| resume),
     }
 }
 
@@ -126,21 +184,22 @@ fn moved(id: TransId, from: TransId, to: TransId) -> TransId {
     TransId::new(number).unwrap_or(TransId::FIRST)
 }
 
-/// Returns true if the block that begins with this record has the block with this hash as its parent.
-fn is_linked(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<bool, Error> {
+/// Checks that the block that begins with this record has the block with this hash as its parent. The inner
+/// result is false if the log does not have that block yet.
+fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<bool, Halt>, Error> {
     let mut walk = Walk::new(0, Some(hash.to_owned()));
     for batch in log.batches(first..) {
         for record in batch?.records() {
             let document = document_to_walk(plan, &Keys::All, record.type_no.0, record.bytes);
-            if walk.step(plan, record.id, record.type_no.0, &document).is_err() {
-                return Ok(false);
+            if let Err(halt) = walk.step(plan, record.id, record.type_no.0, &document) {
+                return Ok(Err(halt));
             }
             if walk.last_hash.as_deref() != Some(hash) {
-                return Ok(true);
+                return Ok(Ok(true));
             }
         }
     }
-    Ok(false)
+    Ok(Ok(false))
 }
 
 /// Returns the first record that names a later block than this one. Block numbers never fall, so a binary

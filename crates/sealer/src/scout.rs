@@ -1,6 +1,6 @@
 //! `Scout`: reads ahead over the final records of a log, to find where the next chunk ends.
 
-use chunk_store::{Error, record_digest};
+use chunk_store::{Error, record_digest, slowest_relay};
 use std::collections::VecDeque;
 use std::time::SystemTime;
 
@@ -43,6 +43,8 @@ pub(crate) struct Scout {
     /// Whether payloads may be skipped of records that cannot end a chunk. Their mistakes are only found when
     /// the chunk is made, so no record may be finalized before that.
     pub(crate) may_stride: bool,
+    /// The first record that a relay has not confirmed. It is not read, because a take-over would lose it.
+    unconfirmed: Option<TransId>,
 }
 
 /// Returns true if the log still has this record and all records before it. The digest is compared too,
@@ -69,6 +71,7 @@ impl Scout {
             unplaced: None,
             end: None,
             may_stride: false,
+            unconfirmed: None,
         }
     }
 
@@ -88,6 +91,7 @@ impl Scout {
         mark: Option<TransId>,
         now: SystemTime,
     ) -> Result<Option<TransId>, Error> {
+        self.unconfirmed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
         let has_names = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
         if self.may_stride && has_names && self.next == self.first {
             let start = self.clone();
@@ -95,7 +99,7 @@ impl Scout {
                 self.read_on(plan, log, mark)?;
             }
             if plan.cut.is_full(&self.whole) {
-                return Ok(self.whole_last);
+                return Ok(self.whole_last.filter(|last| self.is_confirmed(*last)));
             }
             // There is no full chunk yet, so it matters which blocks are complete: start again, without
             // skipping.
@@ -104,7 +108,8 @@ impl Scout {
         self.read_on(plan, log, mark)?;
         let is_chunk =
             plan.cut.is_full(&self.whole) || plan.cut.is_due(&self.whole, now) || self.end.is_some();
-        Ok(self.whole_last.filter(|_| is_chunk))
+        // The position of a relay goes back when its servers have lost records.
+        Ok(self.whole_last.filter(|last| is_chunk && self.is_confirmed(*last)))
     }
 
     /// Counts records by batch, while they are too few for a chunk. Returns true if the block of the last one
@@ -117,7 +122,7 @@ impl Scout {
                 read.add(record.bytes.len(), record.appended_at);
                 next = record.id.next();
             }
-            if plan.cut.is_full(&read) {
+            if plan.cut.is_full(&read) || !self.is_confirmed(next) {
                 break;
             }
             (self.read, self.next) = (read, next);
@@ -140,7 +145,7 @@ impl Scout {
     fn read_on(&mut self, plan: &Plan, log: &Reader, mark: Option<TransId>) -> Result<(), Error> {
         self.take_final(plan, mark);
         // A later rollback separates this timeline from the records that are read below.
-        let timeline = log.place(TransId::after(log.last())).timeline();
+        let timeline = log.place(log.next_id()).timeline();
         let mut batches = log.batches(self.next..);
         while !self.is_over(plan, mark)
             && let Some(batch) = batches.next()
@@ -168,6 +173,11 @@ impl Scout {
         plan.cut.is_full(&self.whole)
             || self.end.is_some_and(|end| self.next > end)
             || (plan.finality == Finality::Mark && Some(self.next) > mark)
+            || !self.is_confirmed(self.next)
+    }
+
+    fn is_confirmed(&self, id: TransId) -> bool {
+        self.unconfirmed.is_none_or(|unconfirmed| id < unconfirmed)
     }
 
     fn add(&mut self, plan: &Plan, record: RecordRef<'_>) -> Result<(), Error> {

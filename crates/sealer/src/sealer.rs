@@ -1,14 +1,14 @@
 //! `Sealer`: the loop that makes chunks of the final records of a log, and publishes each chunk once.
 
-use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store, record_digest};
+use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest};
 use std::time::Duration;
 
 use host::Clock;
-use rtrans::{Consumer, Likeness, Log, Place, Reader, Record, TransId};
+use rtrans::{Consumer, Likeness, Log, Moment, Place, Reader, Record, TransId};
 
 use crate::field_ids::FieldIds;
 use crate::plan::{Finality, Plan, Retain};
-use crate::resume_point::{ResumePoint, check_compatibility, origin};
+use crate::resume_point::{ResumePoint, check_compatibility};
 use crate::scout::Scout;
 use crate::sealing::{Base, Made, make, reserve_directory};
 use crate::tables::schemas;
@@ -16,6 +16,9 @@ use crate::trial::{FIRST_CHUNK, Misfits};
 
 /// The longest wait for a record. Nothing wakes the sealer when the mark moves or when a record gets old.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How often a step begins again because the log was rolled back during it.
+const ROLLBACKS_MAX: usize = 8;
 
 /// The log that is sealed.
 #[derive(Clone, Debug)]
@@ -62,10 +65,13 @@ pub struct Sealer {
     scout: Option<Scout>,
     /// The log that the last chunk was made of.
     origin: Origin,
+    /// The state of the log when the step began. The step counts only for records that were not rolled back
+    /// since.
+    began: Moment,
     /// Where the log continues after the last sealed record; `None` while the log does not reach that far.
     resume: Option<ResumePoint>,
-    /// Whether the consumer's position in the log matches the chain.
-    is_caught_up: bool,
+    /// The resume point that the consumer's position in the log was last moved to.
+    caught_up: Option<ResumePoint>,
     checks_store: bool,
     questions_first: bool,
     /// The last record to seal, if the log is taken as complete.
@@ -76,7 +82,7 @@ pub struct Sealer {
 
 impl Sealer {
     /// Returns a sealer from a log into the plan's store. It registers as a consumer of the log, under the
-    /// plan's name for it.
+    /// plan's name for it. From now on the log keeps all records that are not sealed.
     ///
     /// # Errors
     /// [`Error::Plan`] when the plan needs the log's writer and `source` is a reader; [`Error::Log`] with
@@ -88,23 +94,25 @@ impl Sealer {
 
     /// Like [`Sealer::open`], with a store that is already open, and a clock.
     pub fn open_on(plan: Plan, source: Source, store: &Store, clock: &Clock) -> Result<Sealer, Error> {
-        let (reader, consumer) = match &source {
-            Source::Writer(log) => (log.reader().clone(), log.consumer(&plan.consumer)?),
+        let reader = match &source {
+            Source::Writer(log) => log.reader().clone(),
             Source::Reader(reader) => {
                 let key = if plan.finality == Finality::Mark { "finality" } else { "retain" };
                 if plan.needs_writer() {
                     return Err(Error::plan(key, "it needs the process that writes the log"));
                 }
-                (reader.clone(), reader.consumer(&plan.consumer)?)
+                reader.clone()
             }
         };
         if plan.cut.age.is_some() && reader.parameters().format_version == 1 {
             return Err(Error::plan("cut.age", "a log of format 1 keeps no times"));
         }
+        let consumer = open_consumer(&reader, &plan.consumer, Role::Sealer)?;
         let chain = ManifestChain::of(store);
         Ok(Sealer {
             plan,
             source,
+            began: reader.moment(),
             reader,
             consumer,
             chain,
@@ -113,7 +121,7 @@ impl Sealer {
             scout: None,
             origin: Origin::default(),
             resume: None,
-            is_caught_up: false,
+            caught_up: None,
             checks_store: true,
             questions_first: false,
             end: None,
@@ -166,6 +174,22 @@ impl Sealer {
     /// [`Error::Halted`] when a person has to decide; [`Error::StoreRefused`] before the first chunk; errors
     /// of the store and the log. After any error the step can be repeated.
     pub fn step(&mut self) -> Result<Step, Error> {
+        for _ in 1..ROLLBACKS_MAX {
+            match self.try_step() {
+                // Whatever was read may belong to two histories, so the error says nothing about the log.
+                Err(Error::Halted(_) | Error::Log(_)) if self.was_rolled_back() => self.scout = None,
+                step => return step,
+            }
+        }
+        self.try_step()
+    }
+
+    fn was_rolled_back(&self) -> bool {
+        let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+        matches!(self.reader.expect_kept(any, self.began), Err(rtrans::Error::RolledBack { .. }))
+    }
+
+    fn try_step(&mut self) -> Result<Step, Error> {
         self.catch_up()?;
         // Another machine has sealed more than this log contains.
         let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
@@ -246,8 +270,7 @@ impl Sealer {
     /// # Errors
     /// [`Error::Log`].
     pub fn wait(&self) -> Result<(), Error> {
-        // If all sealed records were trimmed, the log has no last record.
-        let next = TransId::after(self.reader.last().max(self.consumer.position()));
+        let next = self.reader.next_id();
         let age = self.scout.as_ref().and_then(|scout| self.plan.cut.due_in(&scout.whole, self.clock.wall()));
         let timeout = age.unwrap_or(WAIT_MAX).clamp(Duration::from_millis(1), WAIT_MAX);
         match self.reader.follow(next).next_within(timeout) {
@@ -295,33 +318,32 @@ impl Sealer {
 
     /// Reads the newest manifests, and moves the position in the log to their end.
     fn catch_up(&mut self) -> Result<(), Error> {
-        let known = self.chain.next_sequence();
         self.chain.refresh()?;
-        self.is_caught_up &= self.chain.next_sequence() == known;
-        if !self.is_caught_up {
-            self.scout = None;
-        }
+        self.reader.refresh()?;
+        self.began = self.reader.moment();
         if self.field_ids.is_none() {
-            let field_ids = FieldIds::of(&self.chain)?;
+            let field_ids = FieldIds::checked(&self.chain)?;
             // Refuses an unsuitable plan now, and not only when a chunk is full.
             field_ids.clone().foresee(&self.chain, &self.plan)?;
             self.field_ids = Some(field_ids);
         }
-        self.reader.refresh()?;
         self.find_resume_point()
     }
 
     /// Finds where the log continues after the chain, and commits that position in the log if it changed.
     fn find_resume_point(&mut self) -> Result<(), Error> {
-        if !self.is_caught_up {
-            self.origin = origin(&self.plan, &self.chain)?;
+        // A rollback sets the position back, which an open consumer only learns when it reads.
+        let position = self.reader.consumer_status(&self.plan.consumer)?.and_then(|status| status.position);
+        if position < self.consumer.position() {
+            self.consumer.reset(position)?;
         }
-        let position = self.consumer.position();
-        self.resume = check_compatibility(&self.plan, &self.chain, &self.origin, &self.reader, position)?;
-        if let Some(resume) = self.resume.filter(|_| !self.is_caught_up) {
+        self.resume =
+            check_compatibility(&self.plan, &mut self.chain, &mut self.origin, &self.reader, position)?;
+        if self.caught_up != self.resume {
+            self.scout = None;
             // An empty store sets no position, even if the log begins late.
-            self.advance(self.chain.head().and(resume.in_log.previous()))?;
-            self.is_caught_up = true;
+            self.advance(self.chain.head().and(self.resume).and_then(|resume| resume.in_log.previous()))?;
+            self.caught_up = self.resume;
         }
         Ok(())
     }
@@ -329,11 +351,14 @@ impl Sealer {
     /// Commits the position in the log, and trims the sealed records if the plan says so.
     fn advance(&mut self, sealed: Option<TransId>) -> Result<(), Error> {
         let Some(last) = sealed else { return Ok(()) };
-        if self.consumer.position() < Some(last) {
-            match self.consumer.commit(last) {
-                // The log is empty, because everything up to this position was trimmed.
-                Err(rtrans::Error::BeyondEnd { .. }) if self.reader.first().is_none() => {}
-                done => done?,
+        let before = self.consumer.position();
+        // After a rollback the id belongs to a record that is not sealed, and no trim may pass it.
+        self.reader.expect_kept(last, self.began)?;
+        if before < Some(last) {
+            self.consumer.commit(last)?;
+            if let Err(rtrans::Error::RolledBack { after }) = self.reader.expect_kept(last, self.began) {
+                self.consumer.reset(before.min(after))?;
+                return Err(rtrans::Error::RolledBack { after }.into());
             }
         }
         if let (Source::Writer(log), Retain::Unsealed) = (&self.source, self.plan.retain) {
@@ -357,12 +382,7 @@ impl Sealer {
         self.compare_made(&manifest, last, resume)?;
         let origin = match self.plan.parent {
             Some(_) => Origin::default(),
-            None => match Origin::note(&store, &manifest, last) {
-                Err(error) if error.is_transient() => return Err(error),
-                // The credentials may not allow this write, which earlier versions did not make. Then the log
-                // is recognized by the bytes of its records.
-                noted => noted.unwrap_or_default(),
-            },
+            None => self.origin.note(&store, &manifest, &self.reader, last)?,
         };
         let outcome = self.chain.publish(&manifest);
         self.scout = None;
@@ -370,7 +390,6 @@ impl Sealer {
         self.rejected = trial.misfits.filter(|_| is_ours);
         if !is_ours {
             // If the log does not match that chunk, the next step reports it.
-            self.is_caught_up = false;
             let _reported_later = self.find_resume_point();
             return Ok(Step::Overtaken);
         }
@@ -382,6 +401,7 @@ impl Sealer {
 
     /// Checks, just before the commit point, that the log still contains the records of the chunk.
     fn compare_made(&self, manifest: &Manifest, last: Place, resume: ResumePoint) -> Result<(), Error> {
+        self.reader.expect_kept(last.id, self.began)?;
         let (id, likeness) = (last.id, self.reader.look(last)?);
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
         match self.reader.read(id)?.map(digest) {

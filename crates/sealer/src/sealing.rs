@@ -70,7 +70,7 @@ impl Base<'_> {
     /// Returns a walk that continues after the last sealed block.
     pub(crate) fn walk(&self, plan: &Plan) -> Walk {
         let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
-        Walk::new(least, self.head.and_then(|head| head.last_hash.clone()))
+        Walk::new(least, self.head.and_then(|head| head.last_hash.clone())).shifted(self.resume.shift())
     }
 
     /// Returns the same for the records up to `last`. Those before the first one that names a block belong to
@@ -125,6 +125,7 @@ pub(crate) fn make(
     })?;
     let ((mut manifest, trial), (files, entries)) = (filled?, encoded?);
     manifest.files = entries;
+    assert_has_all_records(&manifest);
     let top_block = base.top.unwrap_or(manifest.first_block);
     set_id_and_path(plan, &mut manifest, top_block)?;
     Ok(Made { manifest, last: place, files, trial })
@@ -150,9 +151,12 @@ pub(crate) fn fill(
         hand_over(filled);
     };
     let mut blocks: Option<(u64, u64)> = None;
-    let (mut gaps, mut last_record) = (Vec::new(), None);
+    let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
     for batch in log.batches(first..=last) {
         for record in batch.map_err(|error| trimmed(first, error))?.records() {
+            // The manifest names only the first and the last record, and the log is trimmed by it.
+            assert_eq!(record.id, next, "the records of a chunk have ids without holes");
+            next = next.next();
             let document = document(plan, &keys, record.type_no.0, record.bytes);
             let placed = walk.step(plan, record.id, record.type_no.0, &document)?;
             let (first_block, before) = blocks.unwrap_or((placed.block, placed.block));
@@ -231,6 +235,14 @@ impl Encoding {
         }
         files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));
         Ok((files, entries))
+    }
+}
+
+/// Checks that a file with every record has a row for each id of its chunk.
+pub(crate) fn assert_has_all_records(manifest: &Manifest) {
+    if let Some((name, raw)) = manifest.raw_file() {
+        let ids = manifest.last_transid - manifest.first_transid + 1;
+        assert_eq!(raw.rows, ids, "{name} has one row for each id of its chunk");
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Walk {
     pub(crate) last_hash: Option<String>,
     /// The current block appears for the second time, so its records are already there.
     is_repeated: bool,
+    /// What is added to the id of a record, modulo 2^64, to get its number in the store.
+    shift: u64,
 }
 
 /// The block of a record.
@@ -80,7 +82,12 @@ fn parse<'a>(bytes: &'a [u8], keys: &'a Keys) -> Document<'a> {
 impl Walk {
     /// Begins at the first block of a plan, or after the last sealed block.
     pub(crate) fn new(least: u64, last_hash: Option<String>) -> Walk {
-        Walk { least, last_hash, is_repeated: false }
+        Walk { least, last_hash, is_repeated: false, shift: 0 }
+    }
+
+    /// Returns this walk for a log whose ids differ from the numbers of the store.
+    pub(crate) fn shifted(self, shift: u64) -> Walk {
+        Walk { shift, ..self }
     }
 
     /// Moves on to a block that a later record names. Records that name none then belong to it.
@@ -131,7 +138,7 @@ impl Walk {
     ) -> Result<Placed, Halt> {
         let placed = match &plan.numbering {
             Numbering::OnePerBlock => {
-                let block = plan.first_block.checked_add(id.get().saturating_sub(1));
+                let block = plan.first_block.checked_add(id.get().wrapping_add(self.shift).saturating_sub(1));
                 let block = block.filter(|block| *block <= BLOCK_MAX).ok_or(Halt::NumberTooLarge { id })?;
                 Placed { block, misfit: None }
             }

@@ -3,13 +3,13 @@
 
 use std::time::SystemTime;
 
-use chunk_store::{Error, Halt, Manifest, ManifestChain, Store};
+use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
 use rtrans::{Reader, TransId};
 
 use crate::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
-use crate::resume_point::{ResumePoint, check_compatibility, origin};
+use crate::resume_point::{ResumePoint, check_compatibility};
 use crate::scout::Scout;
 use crate::sealing::{Base, fill};
 use crate::trial::{Misfits, Trial};
@@ -50,7 +50,7 @@ pub struct Why {
 /// # Errors
 /// Those of [`why`].
 pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<Option<Misfits>, Error> {
-    let Some(resume) = ResumePoint::to_read(plan, sealed, log)? else { return Ok(None) };
+    let Some(resume) = ResumePoint::by_last_record(plan, sealed, log)? else { return Ok(None) };
     let mut scout = Scout::new(plan, &Base { head: sealed, last: None, top: None, resume });
     scout.find_end(plan, log, None, SystemTime::UNIX_EPOCH)?;
     Ok(scout.unplaced)
@@ -62,15 +62,21 @@ pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<
 /// [`Error::Plan`] when the store belongs to another dataset; [`Error::Store`], [`Error::Log`],
 /// [`Error::Damaged`]. Whatever stops a sealer is part of the result, and not an error.
 pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Why, Error> {
-    let mut chain = ManifestChain::of(store);
+    // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+    let position = log.consumer_status(&plan.consumer)?.and_then(|consumer| consumer.position);
+    let (mut chain, mut origin) = (ManifestChain::of(store), Origin::default());
     chain.refresh()?;
-    log.refresh()?;
-    let consumers = log.consumers()?;
-    let own = consumers.iter().find(|consumer| consumer.name == plan.consumer);
-    let position = own.and_then(|consumer| consumer.position);
-    let resume = ResumePoint::to_read(plan, chain.head(), log)?;
+    let checked = check_compatibility(plan, &mut chain, &mut origin, log, position);
+    let resume = checked.clone().ok().flatten();
+    let first_unsealed = match &checked {
+        Ok(resume) => resume.map(|resume| resume.in_log),
+        Err(Error::Halted(Halt::StoreBehind { sealed, .. })) => {
+            Some(log.first_id().max(TransId::after(*sealed)))
+        }
+        Err(_) => origin.first_unsealed(log),
+    };
     let mut scout = resume.map(|resume| Scout::new(plan, &Base::of(&chain, resume)));
-    let found = check_compatibility(plan, &chain, &origin(plan, &chain)?, log, position)
+    let found = checked
         .and_then(|_| scout.as_mut().map_or(Ok(None), |scout| scout.find_end(plan, log, None, clock.wall())));
     let state = match found {
         Ok(Some(last)) => SealState::Ready { last },
@@ -78,12 +84,10 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
         Err(Error::Halted(halt)) => SealState::Halted(halt),
         Err(error) => return Err(error),
     };
-    let last = log.last();
     Ok(Why {
         sealed: chain.head().cloned(),
-        last,
-        unsealed: resume
-            .map_or(0, |resume| last.map_or(0, |last| (last.get() + 1).saturating_sub(resume.in_log.get()))),
+        last: log.last(),
+        unsealed: first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get())),
         pending: scout.map_or_else(Pending::default, |scout| scout.whole),
         state,
     })
@@ -104,7 +108,7 @@ pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Opti
         SealState::Ready { last } => Some(last),
         _ => log.last(),
     };
-    let resume = ResumePoint::to_read(plan, chain.head(), log)?;
+    let resume = ResumePoint::to_read(plan, &mut chain, &mut Origin::default(), log)?;
     let Some((resume, last)) = resume.zip(last).filter(|(resume, last)| *last >= resume.in_log) else {
         return Ok(None);
     };

@@ -1,6 +1,7 @@
 //! `Follower`: keeps a hold equal to what is sealed into a store. New chunks are fetched as they are sealed,
 //! and those that they replace are removed.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use data_manager::{ChunkRef, Hold};
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
-use crate::hot_copy::HotCopy;
+use crate::hot_copy::{HotCopy, held_upto};
 use crate::notice::{Lag, Listener, Notice, Overall};
 use crate::obstacles::Obstacles;
 use crate::sealed_chunk::{descriptor, id_of, replaced_by};
@@ -64,6 +65,13 @@ pub struct Follower<'a> {
     sequence: u64,
     /// Chunks that have not arrived yet.
     waiting: HashMap<ChunkId, Manifest>,
+    /// The chunks that were given up. For this hold, their records are only in the log.
+    given_up: HashMap<ChunkId, Manifest>,
+    /// Chunks of the hold that the store has replaced, each with a record of the chunk that replaced it. They are
+    /// removed when the live chunk with that record is here.
+    replaced: HashMap<ChunkId, u64>,
+    /// The last record of the manifests that were read.
+    sealed: u64,
     /// The chunks that were removed because others replaced them.
     gone: Vec<ChunkId>,
     /// Makes the log keep records until their chunks are here.
@@ -98,6 +106,9 @@ impl<'a> Follower<'a> {
             pause: ASK_PAUSE,
             sequence: 0,
             waiting: HashMap::new(),
+            given_up: HashMap::new(),
+            replaced: HashMap::new(),
+            sealed: 0,
             gone: Vec::new(),
             hot_copy,
             lookout: Lookout::default(),
@@ -120,12 +131,10 @@ impl<'a> Follower<'a> {
         }
         let mut is_first = true;
         loop {
-            self.read_on(listener).await?;
+            self.round(listener).await?;
             if self.following.is_endless {
                 self.lookout.begin(self.hold)?;
             }
-            self.let_go()?;
-            listener.lag(self.lag());
             let is_done = !self.following.is_endless && self.waiting.is_empty();
             if self.sequence == 0 && (is_first || is_done) {
                 let (store, end) = (&self.following.store, if is_done { "" } else { ": it is waited for" });
@@ -150,6 +159,20 @@ impl<'a> Follower<'a> {
                 }
             }
         }
+    }
+
+    /// Reads the store once, requests the chunks that are missing, and removes the replaced ones that are no longer
+    /// needed. Returns the chunks that have not arrived yet. [`Follower::run`] repeats this.
+    ///
+    /// # Errors
+    /// Those of [`Follower::run`].
+    pub async fn round(&mut self, listener: &mut impl Listener) -> Result<Vec<ChunkId>, Error> {
+        self.read_on(listener).await?;
+        self.see_who_arrived(listener)?;
+        self.remove_replaced();
+        self.let_go(listener).await?;
+        listener.lag(self.lag());
+        Ok(self.waiting.keys().copied().collect())
     }
 
     /// Waits until nobody reads the replaced chunks any more, but not for long. If a lease or a pin keeps
@@ -225,15 +248,11 @@ impl<'a> Follower<'a> {
             let read = chain.next_after(sequence);
             Ok::<_, chunk_store::Error>((chain, read))
         });
-        let (chain, read) = asked.await.map_err(|error| chunk_store::Error::Store {
-            what: format!("reading the store: {error}"),
-            is_transient: false,
-        })??;
+        let (chain, read) = asked.await.map_err(|error| unread(&error))??;
         self.chain = Some(chain);
         match read {
             Ok(manifests) => {
                 self.answered_at = Instant::now();
-                let gone: HashSet<ChunkId> = manifests.iter().flat_map(replaced_by).collect();
                 let lost = std::mem::take(&mut self.lost);
                 let is_asked = |manifest: &Manifest| {
                     manifest.sequence > self.sequence
@@ -246,35 +265,41 @@ impl<'a> Follower<'a> {
                 // The log may remove records only if their chunks are really here, so these are checked.
                 let ids = manifests.iter().filter_map(|manifest| id_of(&manifest.chunk)).collect();
                 look_in_task(self.hold, ids).await?;
-                self.want(manifests, &gone, listener)
+                self.want(manifests)
             }
-            Err(chunk_store::Error::Store { what, is_transient: true }) if self.following.is_endless => {
+            Err(error) => self.bear(error.into(), listener),
+        }
+    }
+
+    /// An endless follower asks a store again that did not answer. Every other error ends the follower.
+    fn bear(&self, error: Error, listener: &mut impl Listener) -> Result<(), Error> {
+        match error {
+            Error::Store(chunk_store::Error::Store { what, is_transient: true })
+                if self.following.is_endless =>
+            {
                 let what = format!("the store does not answer, and is asked again: {what}");
                 listener.notice(Notice::Note(what));
                 Ok(())
             }
-            Err(error) => Err(error.into()),
+            error => Err(error),
         }
     }
 
-    /// Has the hold fetch these chunks, except those in `gone`, which others have replaced.
-    fn want(
-        &mut self,
-        manifests: Vec<Manifest>,
-        gone: &HashSet<ChunkId>,
-        listener: &mut impl Listener,
-    ) -> Result<(), Error> {
+    /// Has the hold fetch those of these chunks that are live, and notes the chunks that they replace.
+    fn want(&mut self, manifests: Vec<Manifest>) -> Result<(), Error> {
         for manifest in manifests {
             self.sequence = self.sequence.max(manifest.sequence);
+            self.sealed = self.sealed.max(manifest.last_transid);
             self.hold.note_dataset(&manifest.dataset);
-            if let Some(hot_copy) = &mut self.hot_copy {
-                hot_copy.seen(&manifest);
+            // Also if this chunk is replaced itself: the hold may have missed several compactions.
+            for old in replaced_by(&manifest) {
+                self.note_replaced(old, manifest.first_transid);
             }
             let Some(id) = id_of(&manifest.chunk) else { continue };
             let blocks = manifest.first_block..manifest.last_block.saturating_add(1);
             let wanted = &self.following.blocks;
-            let is_wanted = blocks.start < wanted.end && wanted.start < blocks.end && !gone.contains(&id);
-            if !is_wanted {
+            let is_live = self.chain.as_ref().is_some_and(|chain| chain.is_live(&manifest));
+            if !(is_live && blocks.start < wanted.end && wanted.start < blocks.end) {
                 continue;
             }
             self.hold.download_chunk(descriptor(&self.following.store, &manifest)?)?;
@@ -282,16 +307,57 @@ impl<'a> Follower<'a> {
             self.overall.bytes_all =
                 self.overall.bytes_all.map(|bytes| bytes.saturating_add(manifest.bytes()));
             self.waiting.insert(id, manifest);
-            self.arrived(id, listener)?;
         }
         Ok(())
     }
 
+    /// Stops waiting for a chunk that was replaced. If it is here, it stays until its records are here again.
+    fn note_replaced(&mut self, id: ChunkId, record: u64) {
+        if let Some(manifest) = self.waiting.remove(&id).or_else(|| self.given_up.remove(&id)) {
+            self.overall.chunks_all -= 1;
+            self.overall.bytes_all =
+                self.overall.bytes_all.map(|bytes| bytes.saturating_sub(manifest.bytes()));
+            self.overall.chunks_given_up = self.given_up.len();
+        }
+        if self.hold.status(id).is_some() {
+            self.replaced.insert(id, record);
+        }
+    }
+
+    /// Removes the replaced chunks that are not ready, and those whose records are here in another chunk.
+    fn remove_replaced(&mut self) {
+        let (hold, chain) = (self.hold, self.chain.as_ref());
+        let is_ready = |id: ChunkId| hold.get_chunk(id).is_some();
+        let ready = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
+        let needed = outermost(ready.collect());
+        let is_needless = |id: &ChunkId, record: &mut u64| {
+            let live = chain.and_then(|chain| id_of(&chain.live_from(*record, 0)?.chunk));
+            !needed.contains(id) || live.is_some_and(is_ready)
+        };
+        for (id, _) in self.replaced.extract_if(is_needless) {
+            hold.delete_chunk(id);
+            if !self.following.is_endless {
+                self.gone.push(id);
+            }
+        }
+    }
+
     /// Tells the log which records it need not keep for this hold. This happens once per round, not for each
     /// chunk, because it goes through all waiting chunks, and syncs.
-    fn let_go(&mut self) -> Result<(), Error> {
-        let Some((hot_copy, chain)) = self.hot_copy.as_mut().zip(self.chain.as_ref()) else { return Ok(()) };
-        hot_copy.let_go(chain.store(), self.waiting.values().map(|manifest| manifest.first_transid))
+    async fn let_go(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
+        let missing = self.waiting.values().chain(self.given_up.values());
+        let held = held_upto(self.sealed, missing.map(|manifest| manifest.first_transid));
+        let Some(mut hot_copy) = self.hot_copy.take_if(|hot_copy| hot_copy.is_behind(held)) else {
+            return Ok(());
+        };
+        let mut chain = self.chain.take();
+        let told = tokio::task::spawn_blocking(move || {
+            let told = chain.as_mut().map_or(Ok(()), |chain| hot_copy.let_go(chain, held));
+            (hot_copy, chain, told)
+        });
+        let (hot_copy, chain, told) = told.await.map_err(|error| unread(&error))?;
+        (self.hot_copy, self.chain) = (Some(hot_copy), chain);
+        told.or_else(|error| self.bear(error, listener))
     }
 
     fn hear(&mut self, event: Event, listener: &mut impl Listener) -> Result<(), Error> {
@@ -304,18 +370,14 @@ impl<'a> Follower<'a> {
                     listener.notice(Notice::Note(format!("chunk {id} could not be had: {reason}")));
                 }
                 if is_over && !self.following.is_endless {
-                    let manifest = self.waiting.remove(&id);
-                    if let (Some(hot_copy), Some(manifest)) = (&mut self.hot_copy, manifest) {
-                        hot_copy.lose(manifest.first_transid);
-                    }
-                    self.overall.chunks_given_up += 1;
+                    self.given_up.extend(self.waiting.remove_entry(&id));
+                    self.overall.chunks_given_up = self.given_up.len();
                 }
                 Ok(())
             }
             Event::Lagged(_) => {
                 self.obstacles.look(self.hold);
-                let ids: Vec<ChunkId> = self.waiting.keys().copied().collect();
-                ids.into_iter().try_for_each(|id| self.arrived(id, listener))
+                self.see_who_arrived(listener)
             }
             event => {
                 self.obstacles.take(event, listener);
@@ -324,18 +386,35 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Finds the chunks that have arrived without an event that was heard, in the order of their manifests.
+    fn see_who_arrived(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
+        let here = self.waiting.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
+        let mut here: Vec<(u64, ChunkId)> = here.map(|(id, manifest)| (manifest.sequence, *id)).collect();
+        here.sort_unstable();
+        here.into_iter().try_for_each(|(_, id)| self.arrived(id, listener))
+    }
+
     /// Reports a chunk that has arrived, and removes those that it replaces.
     fn arrived(&mut self, id: ChunkId, listener: &mut impl Listener) -> Result<(), Error> {
         let Some(pin): Option<ChunkRef> = self.hold.get_chunk(id) else { return Ok(()) };
         let Some(manifest) = self.waiting.remove(&id) else { return Ok(()) };
         self.overall.chunks_ready += 1;
         self.overall.bytes_done = self.overall.bytes_done.saturating_add(manifest.bytes());
-        for old in replaced_by(&manifest) {
-            self.hold.delete_chunk(old);
-            if !self.following.is_endless {
-                self.gone.push(old);
-            }
+        if !manifest.replaces.is_empty() {
+            self.remove_replaced();
         }
         listener.arrived(&manifest, &pin)
     }
+}
+
+/// Returns the chunks that lie in no other one. Two chunks of a store are apart, or one contains the other.
+fn outermost(mut chunks: Vec<(BlockRange, ChunkId)>) -> HashSet<ChunkId> {
+    chunks.sort_unstable_by_key(|(blocks, _)| (blocks.start, Reverse(blocks.end)));
+    chunks.dedup_by(|(inner, _), (outer, _)| inner.end <= outer.end);
+    chunks.into_iter().map(|(_, id)| id).collect()
+}
+
+/// Returns the error for a thread that read the store, and panicked.
+fn unread(error: &tokio::task::JoinError) -> chunk_store::Error {
+    chunk_store::Error::Store { what: format!("reading the store: {error}"), is_transient: false }
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use chunk_store::{Manifest, Origin, Store};
+use chunk_store::{Join, ManifestChain, Origin, Role, open_consumer};
 use rtrans::{Consumer, Reader, TransId};
 
 use crate::error::Error;
@@ -13,12 +13,10 @@ use crate::error::Error;
 pub struct HotCopy {
     log: Reader,
     consumer: Consumer,
-    /// The chunk with the last sealed record, as far as the store was read.
-    sealed: Option<Manifest>,
-    /// Whether this log was found to be the one that is sealed into the store.
-    is_compared: bool,
-    /// The first record of the chunks that were given up.
-    lost: Option<u64>,
+    /// Says whether this log is the one that is sealed into the store.
+    origin: Origin,
+    /// The number in the store of the last record that the log was allowed to remove.
+    released: u64,
 }
 
 impl HotCopy {
@@ -27,52 +25,51 @@ impl HotCopy {
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
     pub fn open(log: &Path, name: &str) -> Result<HotCopy, rtrans::Error> {
-        let log = Reader::open(log)?;
-        let mut consumer = log.consumer(name)?;
-        if consumer.position().is_none() {
-            // The log only waits for consumers that have a position.
-            consumer.reset(None)?;
-        }
-        Ok(HotCopy { log, consumer, sealed: None, is_compared: false, lost: None })
+        HotCopy::of(Reader::open(log)?, name)
     }
 
-    /// Notes that this chunk is sealed.
-    pub(crate) fn seen(&mut self, chunk: &Manifest) {
-        if self.sealed.as_ref().is_none_or(|sealed| sealed.last_transid < chunk.last_transid) {
-            self.sealed = Some(chunk.clone());
-        }
+    /// Like [`HotCopy::open`], for a log that is open already.
+    ///
+    /// # Errors
+    /// Those of [`Reader::consumer`].
+    pub fn of(log: Reader, name: &str) -> Result<HotCopy, rtrans::Error> {
+        let consumer = open_consumer(&log, name, Role::Follower)?;
+        Ok(HotCopy { log, consumer, origin: Origin::default(), released: 0 })
     }
 
-    /// Notes that the chunk with this first record was given up. For this hold, its records are only in the
-    /// log.
-    pub(crate) fn lose(&mut self, first_transid: u64) {
-        self.lost = Some(self.lost.map_or(first_transid, |lost| lost.min(first_transid)));
+    /// Returns true if [`HotCopy::let_go`] has something to do.
+    pub(crate) fn is_behind(&self, held: u64) -> bool {
+        held > self.released
     }
 
-    /// Lets the log remove the records that are here in chunks. `waiting` has the first records of the chunks
-    /// that are still missing. The first time, the log is compared with the store, which says whose records
-    /// it has.
-    pub(crate) fn let_go(&mut self, store: &Store, waiting: impl Iterator<Item = u64>) -> Result<(), Error> {
-        let Some(sealed) = &self.sealed else { return Ok(()) };
-        let upto = held_upto(sealed.last_transid, waiting.chain(self.lost));
-        let Some(upto) = TransId::new(upto).filter(|upto| Some(*upto) > self.consumer.position()) else {
-            return Ok(());
-        };
-        if !self.is_compared {
-            self.log.refresh()?;
-            let compared = Origin::of(store, sealed).and_then(|origin| origin.compare(sealed, &self.log));
-            compared.map_err(|error| match error {
-                chunk_store::Error::Halted(halt) => Error::OtherLog(halt),
-                other => other.into(),
-            })?;
-            self.is_compared = true;
+    /// Lets the log remove the records up to the one with the number `held` in the store. Each time the log is
+    /// compared with the store, because a rollback may have given its ids to other records. Waits for the store.
+    pub(crate) fn let_go(&mut self, chain: &mut ManifestChain, held: u64) -> Result<(), Error> {
+        self.log.refresh()?;
+        let began = self.log.moment();
+        let joined = self.origin.join(chain, &self.log).map_err(|error| match error {
+            chunk_store::Error::Halted(halt) => Error::OtherLog(halt),
+            other => other.into(),
+        })?;
+        // A log that is behind the store is asked again in the next round.
+        let (Join::At(next), Some(head)) = (joined, chain.head()) else { return Ok(()) };
+        // A rollback sets the position back, which an open consumer only learns when it reads.
+        let position = self.log.consumer_status(self.consumer.name())?.and_then(|status| status.position);
+        let not_held = head.last_transid.saturating_sub(held);
+        let upto = TransId::new(next.get().saturating_sub(not_held).saturating_sub(1));
+        if let Some(upto) = upto.filter(|upto| Some(*upto) > position) {
+            match self.log.expect_kept(upto, began) {
+                Err(rtrans::Error::RolledBack { .. }) => return Ok(()),
+                kept => kept.and_then(|()| self.consumer.commit(upto))?,
+            }
         }
-        Ok(self.consumer.commit(upto)?)
+        self.released = held;
+        Ok(())
     }
 }
 
 /// Returns the last record before the first one that is still needed.
-fn held_upto(sealed: u64, needed: impl Iterator<Item = u64>) -> u64 {
+pub(crate) fn held_upto(sealed: u64, needed: impl Iterator<Item = u64>) -> u64 {
     needed.map(|first| first.saturating_sub(1)).min().map_or(sealed, |before| before.min(sealed))
 }
 

@@ -54,16 +54,18 @@ You can stop sealing at any moment: the same command continues, and no
 record is sealed twice. Sealed chunks never change. To seal a log again, or
 into a second dataset, give the plan another `store` and another `consumer`.
 
-Exit codes: 1 when you have to decide (a block names another parent, or
-sealed records were rolled back), 2 when the plan does not fit the log, 6
-when the store fails or overwrites objects.";
+If the log has a relay, only the records that it has confirmed are sealed.
+
+Exit codes: 1 when you have to decide (a block names another parent, or the
+log has another history: see `loghold store continue`), 2 when the plan does
+not fit the log, 6 when the store fails or overwrites objects.";
 
 pub(crate) const READ_HELP: &str = "\
 loghold read --plan plan.toml --log DIR 0..100     sealed chunks, then the log
 loghold read s3://bucket/prefix 0..=99             sealed chunks only
 A range is a..b (without b), a..=b, or a.. without an end. If a raw table has all records, they are printed as they were appended. \
 Otherwise the rows of the typed tables are printed, and those of _rejected. Local chunks are read from the data directory.
-Exit codes: 3 when the directory of the store is missing, 4 when a part of the range is missing, 5 when a chunk is damaged.";
+Exit codes: 1 when the log has another history than the store, 3 when the directory of the store is missing, 4 when a part of the range is missing, 5 when a chunk is damaged.";
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
@@ -136,7 +138,8 @@ pub(crate) struct FindArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Check that a store refuses to overwrite an object, which sealing depends on
+    /// Verify the manifests, columns and files of a store, and that it refuses to overwrite an object
+    #[command(after_help = CHECK_HELP)]
     Check {
         #[arg(
             help = "The store: a directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix"
@@ -146,7 +149,21 @@ pub(crate) enum StoreCommand {
         /// Another endpoint of the same store, such as a second node; repeatable
         #[arg(long, value_name = "ENDPOINT")]
         endpoint: Vec<String>,
+        /// Read only the end of each file, and compare no digests
+        #[arg(long)]
+        quick: bool,
     },
+    /// Mend a store that two compactions at the same time have made unreadable
+    Repair {
+        #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
+        url: url::Url,
+        /// Finish a repair that was interrupted; no other repair may be running
+        #[arg(long)]
+        force: bool,
+    },
+    /// Continue a store with a new, restored or rolled back log, and keep the records of both
+    #[command(after_help = CONTINUE_HELP)]
+    Continue(ContinueArguments),
     /// Merge small chunks that follow each other; the old ones stay
     Compact(CompactArguments),
     /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
@@ -155,6 +172,30 @@ pub(crate) enum StoreCommand {
         #[arg(value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },
+}
+
+const CHECK_HELP: &str = "\
+The check names each object that is missing or damaged. Sealers and compactions may run beside it.
+Exit codes: 5 when an object is missing or damaged, 6 when the store fails or overwrites objects.";
+
+const CONTINUE_HELP: &str = "\
+The sealed records stay as they are. The records that only this log has follow them in the tables, with the next \
+numbers in the column `transid`. The log keeps its own ids. The command may run beside `serve`, and may be repeated.";
+
+#[derive(Debug, Args)]
+pub(crate) struct ContinueArguments {
+    /// The plan of the dataset, or - for stdin
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) plan: PathBuf,
+    /// The directory of the log
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), env = "LOGHOLD_LOG")]
+    pub(crate) log: PathBuf,
+    /// The first record of the log that is not in the store; only needed if the command asks for it
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) from: Option<u64>,
+    /// Continue although records were trimmed before they were sealed, or the newest manifests are missing
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]

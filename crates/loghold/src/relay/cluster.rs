@@ -88,7 +88,7 @@ impl Cluster {
     /// so a binary search finds it.
     pub(crate) async fn shared(&self, stream: &Stream, log: &Reader) -> Result<u64, Error> {
         let state = stream.get_info().await.map_err(passing)?.state;
-        let end = log.last().map_or(0, TransId::get).min(state.last_sequence);
+        let end = (log.next_id().get() - 1).min(state.last_sequence);
         let (mut shared, mut other) = (state.first_sequence.saturating_sub(1), end + 1);
         while shared + 1 < other {
             let middle = shared.midpoint(other);

@@ -66,11 +66,11 @@ impl Replica {
     async fn receive_up_to(&mut self, end: u64) -> Result<(), Error> {
         let mut pause = PAUSE_MIN;
         loop {
-            let before = self.log.last();
+            let before = self.log.next_id();
             let Err(error) = self.receive(end).await else { return Ok(()) };
             let Error::Passing(why) = error else { return Err(error) };
             self.cluster.say_it_waits(&why);
-            pause = if self.log.last() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            pause = if self.log.next_id() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
     }
@@ -79,7 +79,7 @@ impl Replica {
         let context = self.cluster.connect().await?;
         let stream = self.cluster.stream(&context, None).await?;
         let state = stream.get_info().await.map_err(passing)?.state;
-        let mut last = self.log.last().map_or(0, TransId::get);
+        let mut last = self.log.next_id().get() - 1;
         if state.last_sequence < last {
             return Err(passing(format!(
                 "the stream ends with record {}, and this log with {last}: its relay sends the others again",
@@ -165,7 +165,10 @@ impl Replica {
         {
             return Ok(false);
         }
-        let ours = self.log.read(id)?;
+        let ours = match self.log.read(id) {
+            Err(rtrans::Error::Trimmed { .. }) => None,
+            ours => ours?,
+        };
         Ok(ours.is_none_or(|ours| ours.type_no == type_no && ours.bytes == message.payload))
     }
 

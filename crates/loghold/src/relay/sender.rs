@@ -9,6 +9,7 @@ use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{Config, Stream};
 use async_nats::jetstream::{self, Context, ErrorCode};
+use chunk_store::{Role, open_consumer};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use rtrans::{Consumer, Likeness, Place, Reader, Record, TransId};
@@ -45,17 +46,13 @@ pub(crate) struct Relay {
 
 impl Relay {
     /// Opens the relay of an existing log, which another process may write. From now on the log keeps all
-    /// records that the servers do not have yet.
+    /// records that the servers do not have yet, and sealers leave them alone.
     ///
     /// # Errors
     /// Those of [`Reader::open`] and [`Reader::consumer`].
     pub(crate) fn open(log: &Path, consumer: &str, cluster: Cluster) -> Result<Relay, rtrans::Error> {
         let log = Reader::open(log)?;
-        let mut consumer = log.consumer(consumer)?;
-        if consumer.position().is_none() {
-            // The log only keeps records for consumers that have a position.
-            consumer.reset(None)?;
-        }
+        let consumer = open_consumer(&log, consumer, Role::Relay)?;
         let acked = consumer.position().map_or(0, TransId::get);
         Ok(Relay { log, consumer, cluster, context: None, window: Window(WINDOW), acked })
     }
@@ -83,7 +80,7 @@ impl Relay {
             None => self.context.insert(self.cluster.connect().await?).clone(),
         };
         self.log.refresh()?;
-        let first = self.log.place(self.log.first().unwrap_or(TransId::FIRST));
+        let first = self.log.place(self.log.first_id());
         let stream = self.cluster.stream(&context, Some(first)).await?;
         let End { last, mut timeline, mut taken_by } = self.end_of(&stream).await?;
         self.cluster.say_connected(last);
@@ -135,8 +132,7 @@ impl Relay {
         let info = stream.get_info().await.map_err(passing)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
-        let (first, end) = (self.log.first(), self.log.last().map_or(0, TransId::get));
-        let first = first.map_or(end + 1, TransId::get);
+        let (first, end) = (self.log.first_id().get(), self.log.next_id().get() - 1);
         let taken_by = self.cluster.taken_by(&info.config);
         // The first id stands for no particular record. The question is whether this log ever had the
         // timeline that the stream accepts now.

@@ -3,12 +3,14 @@
 #![cfg(test)]
 
 mod compaction;
+mod continuing;
 mod dead_letters;
 mod in_tasks;
 mod model;
 mod propose;
 mod reading;
 mod released_api;
+mod repairs;
 mod same_log;
 mod sealing;
 mod store;

@@ -9,7 +9,7 @@ mod doctor;
 mod import;
 pub(crate) mod keep;
 mod ls;
-mod meter;
+pub(crate) mod meter;
 mod read;
 mod records_in;
 pub(crate) mod records_out;

@@ -9,7 +9,8 @@ pub(crate) mod why;
 
 use std::path::{Path, PathBuf};
 
-use chunk_store::missing_dir;
+use chunk_store::{missing_dir, slowest_relay};
+use quantity::counted;
 use rtrans::Reader;
 use sealer::{Error, FIRST_CHUNK, FileKind, Halt, Manifest, Plan, Store};
 use serde::Serialize;
@@ -30,9 +31,23 @@ pub(crate) fn read_plan(path: &Path) -> Outcome<Plan> {
 /// Opens the log that the chunks come from: the one that is named, or, if there is a plan, the one in the
 /// environment.
 pub(crate) fn log_behind(named: Option<&PathBuf>, plan: Option<&Plan>) -> Outcome<Option<Reader>> {
-    let of_environment = || std::env::var_os("LOGHOLD_LOG").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    let dir = named.cloned().or_else(|| plan.and_then(|_| of_environment()));
+    let dir = named.cloned().or_else(|| plan.and_then(|_| log_of_environment()));
     Ok(dir.map(Reader::open).transpose().map_err(Error::from)?)
+}
+
+pub(crate) fn log_of_environment() -> Option<PathBuf> {
+    std::env::var_os("LOGHOLD_LOG").filter(|dir| !dir.is_empty()).map(PathBuf::from)
+}
+
+/// Returns a sentence about the records that may not be sealed yet, because a relay has not confirmed them.
+fn unconfirmed(log: &Reader) -> Result<Option<String>, Error> {
+    Ok(slowest_relay(log)?.filter(|relay| relay.lag > 0).map(|relay| {
+        let (name, records) = (relay.name, counted(relay.lag, "record"));
+        format!(
+            "the relay {name} has not confirmed {records} yet, and only confirmed records are sealed: keep \
+             `loghold log relay` running, or remove its consumer"
+        )
+    }))
 }
 
 /// Opens the store at a URL. If it is a directory that does not exist, it counts as empty, and is not
@@ -125,7 +140,10 @@ impl From<Error> for Failure {
             Error::Plan { .. } => (Exit::Usage, ""),
             Error::Store { .. } => (Exit::SourceFails, ""),
             Error::StoreRefused { .. } => (Exit::SourceFails, "try another with `loghold store check URL`"),
-            Error::Damaged { .. } | Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, ""),
+            Error::Damaged { .. } => {
+                (Exit::Corrupt, "`loghold store check URL` names all that is wrong with a store")
+            }
+            Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, ""),
             Error::Log(rtrans::Error::Locked { .. }) => (
                 Exit::Locked,
                 "a plan with finality \"mark\" or retain \"unsealed\" needs the log for itself",
@@ -135,6 +153,10 @@ impl From<Error> for Failure {
             Error::Halted(Halt::StoreBehind { sealed: None, .. }) => (
                 Exit::Error,
                 "to seal this log again, or into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+            ),
+            Error::Halted(Halt::LogDiffers { .. }) => (
+                Exit::Error,
+                "sealed chunks stay. Name the log that was sealed, or let this one go on: loghold store continue --plan PLAN --log DIR",
             ),
             Error::Halted(Halt::NumberFell { .. }) => {
                 (Exit::Error, "late = \"reject\" in the plan sets such records aside, and sealing continues")

@@ -6,13 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chunk_store::{Role, register};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader, TransId};
 use sealer::{Error, Misfits, Plan, Retain, Sealer, Source, Step};
 
 use super::example::example;
 use super::why::WhyReport;
-use super::{CHUNK_HEADINGS, ChunkReport, read_plan, why};
+use super::{CHUNK_HEADINGS, ChunkReport, read_plan, unconfirmed, why};
 use crate::args::sealing::SealArguments;
 use crate::commands::serve::OfferedLog;
 use crate::exit::{Exit, Failure, Outcome};
@@ -70,7 +71,11 @@ pub(crate) fn seal(
         let stop = Stop::listen_until(shared.until.clone())?;
         follow(&mut sealer, out, &stop, notes)
     } else {
-        once(&mut sealer, out, notes)
+        let exit = once(&mut sealer, out, notes)?;
+        if let Some(waiting) = unconfirmed(&Reader::open(log)?)? {
+            notes.say(&waiting);
+        }
+        Ok(exit)
     }
 }
 
@@ -100,11 +105,10 @@ pub(crate) struct SealerLag {
 pub(crate) fn lag(arguments: &SealArguments) -> Outcome<SealerLag> {
     let (plan, log) = plan_and_log(arguments)?;
     let log = Reader::open(log)?;
-    let all = log.first().zip(log.last()).map_or(0, |(first, last)| last.get() - first.get() + 1);
-    let sealer = log.consumer_status(&plan.consumer)?;
-    let records = sealer.as_ref().map_or(all, |sealer| sealer.lag);
-    let next = sealer.map_or(log.first(), |sealer| Some(TransId::after(sealer.position)));
-    let next = next.filter(|_| records > 0).map(|next| log.read(next)).transpose()?.flatten();
+    let position = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
+    let next = TransId::after(position).max(log.first_id());
+    let records = log.next_id().get().saturating_sub(next.get());
+    let next = if records > 0 { log.read(next)? } else { None };
     let waits = next.and_then(|next| Clock::system().wall().duration_since(next.appended_at?).ok());
     Ok(SealerLag { dataset: plan.dataset, records, waits: waits.unwrap_or_default() })
 }
@@ -158,7 +162,12 @@ fn open(plan: Plan, log: &Path, settings: &Settings, shared: &Beside) -> Outcome
     } else {
         Source::Reader(Reader::open(log).map_err(Error::from)?)
     };
-    let store = settings.store(&plan.store)?;
+    let store = settings.store(&plan.store).inspect_err(|error| {
+        // The log keeps the records until the store can be opened. A mistake in the plan does not make it wait.
+        if let (Error::Store { .. }, Ok(reader)) = (error, Reader::open(log)) {
+            drop(register(&reader, &plan.consumer, Role::Sealer));
+        }
+    })?;
     Ok(Sealer::open_on(plan, source, &store, &Clock::system())?)
 }
 

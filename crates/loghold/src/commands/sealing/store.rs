@@ -1,49 +1,183 @@
-//! `loghold store`: checks whether a store can be trusted, compacts its chunks, and writes its Iceberg
-//! metadata.
+//! `loghold store`: checks and repairs a store, lets another log continue it, compacts its chunks, and writes its
+//! Iceberg metadata.
 
-use sealer::{Compaction, compact, write_iceberg};
+use chunk_store::Begun;
+use quantity::counted;
+use rtrans::{Reader, TransId};
+use sealer::{
+    Compacted, Compaction, Continuation, Continued, Depth, Error, Halt, audit, compact_each, continue_store,
+    write_iceberg,
+};
 use serde::Serialize;
 
-use super::{CHUNK_HEADINGS, ChunkReport, read_plan};
-use crate::args::sealing::{CompactArguments, StoreCommand};
+use super::{CHUNK_HEADINGS, ChunkReport, read_plan, store_to_read};
+use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
+use crate::commands::log::meter::Meter;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_rows;
+use crate::notes::Notes;
+use crate::output::{print_object, print_rows};
 use crate::settings::Settings;
+use crate::store_dir::expect_store;
 
+/// The result of a check. Its fields are an interface.
 #[derive(Debug, Serialize)]
 struct CheckReport {
     url: String,
     races: usize,
     writers: usize,
     winners_max: usize,
+    manifests: u64,
+    chunks: usize,
+    files: usize,
+    bytes: u64,
+    problems: Vec<ProblemReport>,
 }
+
+#[derive(Debug, Serialize)]
+struct ProblemReport {
+    name: String,
+    what: String,
+}
+
+/// The result of a repair. Its fields are an interface.
+#[derive(Debug, Serialize)]
+struct RepairReport {
+    url: String,
+    /// The new name of the manifest that was removed from the chain.
+    set_aside: Option<String>,
+}
+
+/// How a log continues a store. Its fields are an interface.
+#[derive(Debug, Serialize)]
+struct ContinueReport {
+    changed: bool,
+    /// The first record of the log that is not sealed, and its `transid` in the tables.
+    first_in_log: u64,
+    first_in_store: u64,
+    unsealed_records: u64,
+    lost_records: u64,
+}
+
+const CHECK_HEADINGS: [&str; 7] = ["URL", "RACES", "WRITERS", "WINNERS", "CHUNKS", "FILES", "PROBLEMS"];
 
 pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> Outcome<Exit> {
     match command {
-        StoreCommand::Check { url, endpoint } => check(url.as_str(), endpoint, settings),
+        StoreCommand::Check { url, endpoint, quick } => {
+            check(url.as_str(), endpoint, if *quick { Depth::Footers } else { Depth::Digests }, settings)
+        }
+        StoreCommand::Repair { url, force } => {
+            repair(url.as_str(), if *force { Begun::Finish } else { Begun::Refuse }, settings)
+        }
+        StoreCommand::Continue(arguments) => continue_with_log(arguments, settings),
         StoreCommand::Compact(arguments) => put_together(arguments, settings),
         StoreCommand::Iceberg { url } => describe(url.as_str(), settings),
     }
 }
 
-fn check(url: &str, endpoints: &[String], settings: &Settings) -> Outcome<Exit> {
+fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> Outcome<Exit> {
     let others = endpoints.iter().map(|endpoint| settings.store_at(url, Some(endpoint)));
-    let checked = settings.store(url)?.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
+    let (store, notes) = (settings.store(url)?, Notes::new(settings));
+    let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
+    let mut meter = Meter::new(&notes, "checked");
+    let found = audit(&store, depth, &mut |done, all| meter.show(done, Some(all), String::new))?;
+    drop(meter);
+    let problems = found.problems.into_iter();
     let report = CheckReport {
         url: url.to_owned(),
         races: checked.races,
         writers: checked.writers,
         winners_max: checked.winners_max,
+        manifests: found.manifests,
+        chunks: found.chunks,
+        files: found.files,
+        bytes: found.bytes,
+        problems: problems.map(|problem| ProblemReport { name: problem.name, what: problem.what }).collect(),
     };
-    print_rows(settings.format, &["URL", "RACES", "WRITERS", "WINNERS"], &[report], |report| {
-        let [races, writers, winners] =
-            [report.races, report.writers, report.winners_max].map(|count| count.to_string());
-        vec![report.url.clone(), races, writers, winners]
+    let exit = print_rows(settings.format, &CHECK_HEADINGS, std::slice::from_ref(&report), |report| {
+        let counts = [report.races, report.writers, report.winners_max, report.chunks, report.files];
+        let counts = counts.into_iter().chain([report.problems.len()]).map(|count| count.to_string());
+        [report.url.clone()].into_iter().chain(counts).collect()
+    })?;
+    let Some((first, others)) = report.problems.split_first() else { return Ok(exit) };
+    for ProblemReport { name, what } in others {
+        notes.say(&format!("{name}: {what}"));
+    }
+    let all = counted(report.problems.len(), "problem");
+    Err(Failure::new(Exit::Corrupt, format!("{}: {} (the store has {all})", first.name, first.what))
+        .hint(DAMAGE))
+}
+
+const DAMAGE: &str = "put missing and damaged objects back from a backup of the store. `loghold store repair` mends a \
+                      compaction that does not hold what it replaces";
+
+fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
+    expect_store(url)?;
+    let set_aside = chunk_store::repair(&settings.store(url)?, begun).map_err(|error| match error {
+        Error::Damaged { .. } => Failure::from(error).hint(
+            "nothing was changed, because no compaction caused this. `loghold store check` names all objects \
+             that have to come back from a backup of the store",
+        ),
+        Error::Store { .. } if begun == Begun::Refuse => {
+            Failure::from(error).hint("if a repair was interrupted, and none runs now, add --force")
+        }
+        other => other.into(),
+    })?;
+    let report = RepairReport { url: url.to_owned(), set_aside };
+    print_object(settings.format, &report, || match &report.set_aside {
+        Some(name) => vec![("repaired", format!("a compaction had lost a race; its manifest is now {name}"))],
+        None => vec![(
+            "whole",
+            "the chain of manifests needs no repair; `store check` verifies the files".to_owned(),
+        )],
     })
 }
 
+fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outcome<Exit> {
+    let plan = read_plan(&arguments.plan)?;
+    let log = Reader::open(&arguments.log).map_err(Error::from)?;
+    let mut how = Continuation::default();
+    (how.from, how.accepts_loss) = (arguments.from.and_then(TransId::new), arguments.force);
+    let store = store_to_read(&plan.store, settings)?;
+    let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, .. } =
+        continue_store(&plan, &log, &store, how).map_err(not_continued)?;
+    let report = ContinueReport {
+        changed: is_changed,
+        first_in_log: first_in_log.get(),
+        first_in_store: first_in_store.get(),
+        unsealed_records: unsealed,
+        lost_records: lost.map_or(0, |(first, last)| last.next().get() - first.get()),
+    };
+    print_object(settings.format, &report, || {
+        let state = if is_changed {
+            "this log continues the store now"
+        } else {
+            "this log continues the store already"
+        };
+        let numbers =
+            format!("record {first_in_log} of the log has the transid {first_in_store} in the tables");
+        let lost = lost.map(|(first, last)| ("lost", format!("records {first} to {last} of the log")));
+        let lines =
+            [("state", state.to_owned()), ("next", numbers), ("unsealed", counted(unsealed, "record"))];
+        lines.into_iter().chain(lost).collect()
+    })
+}
+
+fn not_continued(error: Error) -> Failure {
+    match error {
+        Error::Plan { key, what } if key == "from" => Failure::usage(what).hint(
+            "--from names the first record of the log that is not in the store: 1 for a new log, or the record \
+             after the last one of a backup",
+        ),
+        Error::Damaged { .. } | Error::Halted(Halt::StoreBehind { .. }) => Failure::from(error).hint(
+            "put the missing manifests back, if you can. Otherwise --force continues after the last one that is \
+             there, and seals again what the log still has",
+        ),
+        other => other.into(),
+    }
+}
+
 fn describe(url: &str, settings: &Settings) -> Outcome<Exit> {
-    let written = write_iceberg(&settings.store(url)?)?;
+    let written = write_iceberg(&store_to_read(url, settings)?)?;
     if written.is_empty() {
         return Err(Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")));
     }
@@ -53,10 +187,20 @@ fn describe(url: &str, settings: &Settings) -> Outcome<Exit> {
 }
 
 fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Exit> {
-    let plan = read_plan(&arguments.plan)?;
-    let store = settings.store(&plan.store)?;
+    let (plan, notes) = (read_plan(&arguments.plan)?, Notes::new(settings));
+    let store = store_to_read(&plan.store, settings)?;
     let chunks_min = usize::try_from(arguments.chunks_min).unwrap_or(usize::MAX);
-    let written = compact(&plan, &store, Compaction { bytes_max: arguments.bytes_max, chunks_min })?;
-    let reports: Vec<ChunkReport> = written.iter().map(ChunkReport::new).collect();
-    print_rows(settings.format, &CHUNK_HEADINGS, &reports, ChunkReport::cells)
+    let (limits, mut reports) = (Compaction { bytes_max: arguments.bytes_max, chunks_min }, Vec::new());
+    let ended = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
+        Compacted::Merged(chunk) => reports.push(ChunkReport::new(&chunk)),
+        Compacted::Overtaken(blocks) => {
+            notes.say(&format!("blocks {blocks:?} are skipped: another compaction was first"))
+        }
+        _ => {}
+    });
+    // The chunks that were merged before a failure stay, so they are shown too.
+    if ended.is_ok() || !reports.is_empty() {
+        print_rows(settings.format, &CHUNK_HEADINGS, &reports, ChunkReport::cells)?;
+    }
+    Ok(ended.map(|()| Exit::Done)?)
 }

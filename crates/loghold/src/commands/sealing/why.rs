@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use sealer::{Finality, Misfits, Plan, SealState, Trial, Why};
 use serde::Serialize;
 
-use super::store_to_read;
+use super::{store_to_read, unconfirmed};
 use crate::exit::{Exit, Outcome};
 use crate::output::{or_none, print_rows};
 use crate::settings::Settings;
@@ -52,7 +52,8 @@ pub(crate) fn report(plan: &Plan, log: &Path, settings: &Settings) -> Outcome<Wh
         SealState::Waiting => ("waiting", waiting(plan, &why)),
         SealState::Halted(halt) => ("halted", halt.to_string()),
     };
-    let mut reasons = vec![reason];
+    let by_relay = unconfirmed(&log)?.filter(|_| why.state == SealState::Waiting);
+    let mut reasons = vec![by_relay.unwrap_or(reason)];
     if why.state == SealState::Waiting
         && let Some(misfits) = sealer::unplaced(plan, &log, why.sealed.as_ref())?
     {

@@ -1,6 +1,7 @@
 //! Sealers, followers and fleet workers that run inside `serve`. If one ends, it is started again.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::args::{self, Arguments, Command};
 use crate::commands::debug::without_secrets;
 use crate::commands::sealing::seal::{self, Beside};
 use crate::commands::serve::operations::Daemon;
+use crate::commands::serve::readers::Part;
 use crate::commands::status::parts;
 use crate::commands::status::trouble::Trouble;
 use crate::commands::{apply, fleet};
@@ -98,6 +100,15 @@ impl JobList {
             Some((without_secrets(arguments.from.as_str()), lag?))
         };
         self.0.iter().filter_map(lag).collect()
+    }
+
+    /// Returns the commands that read a log, each with its directory.
+    pub(super) fn readers(&self) -> impl Iterator<Item = (PathBuf, Part)> {
+        self.0.iter().filter_map(|job| match &job.command {
+            Command::Seal(seal) => Some((seal.log.clone()?, Part::Plan(seal.plan.clone()?))),
+            Command::Apply(apply) => Some((apply.log.clone()?, Part::Follower(apply.consumer.clone()))),
+            _ => None,
+        })
     }
 
     /// Returns the sealers and their settings.

@@ -13,6 +13,7 @@ mod jobs;
 mod layered_store;
 mod neighbours;
 mod operations;
+mod readers;
 mod unsealed;
 mod workers;
 
@@ -35,12 +36,14 @@ use url::Url;
 use crate::args::serve::ServeArguments;
 use crate::commands::chunk::open_or_make;
 use crate::commands::debug::without_secrets;
+use crate::commands::sealing::log_of_environment;
 use crate::commands::serve::access::{Credentials, Sockets, listen_to_shells};
 use crate::commands::serve::api::{Api, Offer};
 use crate::commands::serve::engines::Engines;
 use crate::commands::serve::jobs::{JobList, Jobs};
 use crate::commands::serve::neighbours::Neighbours;
 use crate::commands::serve::operations::Operations;
+use crate::commands::serve::readers::{Part, Readers};
 use crate::commands::serve::workers::WorkerSource;
 use crate::commands::status::parts;
 use crate::config::{self, Config};
@@ -231,7 +234,11 @@ impl Round<'_> {
         let [for_engines, operators] = opened.listeners()?;
         let open = |listener| Engines::open(self, listener, hold, neighbours.as_ref());
         let engines = for_engines.as_ref().map(open).transpose()?;
-        let log = arguments.log.as_deref().map(|dir| OfferedLog::offer(dir, &arguments.keep)).transpose()?;
+        let readers = self.readers()?;
+        // A part that fails here reports that itself, and holds back the trims of the offered log.
+        let _tried_again = readers.register(|_| true);
+        let offer = |dir| OfferedLog::offer(dir, &arguments.keep, readers);
+        let log = arguments.log.as_deref().map(offer).transpose()?;
         let shells = arguments.log.as_deref().and_then(|dir| listen_to_shells(dir, &notes));
         let daemon = Daemon::new(hold, settings, log.as_ref())?;
         let commands = Operations::listen(settings)?;
@@ -290,6 +297,15 @@ impl Round<'_> {
             };
             tokio::join!(stopped, engines, programs, operations).0
         }))
+    }
+
+    /// Returns the parts that will read a log, also those that do not run while a disk is away.
+    fn readers(&self) -> Outcome<Readers> {
+        let arguments = &self.chosen.arguments;
+        let log = arguments.log.clone().or_else(log_of_environment);
+        let served = log.zip(arguments.plan.clone().map(Part::Plan));
+        let jobs = JobList::new(self.chosen.config.jobs.clone(), &self.settings)?;
+        Ok(Readers::new(served.into_iter().chain(jobs.readers())))
     }
 
     /// Returns the commands that run inside `serve`.

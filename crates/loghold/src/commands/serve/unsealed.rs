@@ -1,17 +1,24 @@
 //! The unsealed records of a log, shown in the bucket that the log is sealed into.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use object_store::path::Path;
 use rtrans::Reader;
 use sealer::{LiveStore, Plan, Store};
+use tokio::sync::watch;
 use url::Url;
 
 use crate::args::serve::{BucketArgument, ServeArguments};
 use crate::commands::sealing::{log_behind, read_plan};
 use crate::commands::serve::engines::Source;
+use crate::commands::status::parts;
+use crate::commands::status::trouble::Trouble;
 use crate::exit::{Failure, Outcome};
 use crate::settings::Settings;
+
+/// How often the log is compared with its store, so that the status knows of a fault before a query does.
+const COMPARE_EVERY: Duration = Duration::from_secs(10);
 
 /// A log, and the place that it is sealed into.
 pub(super) struct Unsealed {
@@ -39,8 +46,33 @@ impl Unsealed {
         let (store, plan, log) = (Arc::clone(&source.store), self.plan.clone(), self.log.clone());
         let live = LiveStore::new(store, prefix.clone(), plan, &self.sealed, log);
         source.store = Arc::new(live.clone());
+        report_failures(live.clone());
         Some((live, prefix))
     }
+}
+
+/// Reports in the status when the log and the store do not make a table. Needs a tokio runtime around it.
+fn report_failures(live: LiveStore) {
+    let (failure, known) = watch::channel(None::<String>);
+    let dataset = live.plan().dataset.clone();
+    parts::add(move || {
+        let trouble = |why: &String| {
+            let what = format!("the tables of {dataset} cannot be read: {why}");
+            let advice = "`loghold seal --why` and `loghold store check` say more";
+            Trouble::new("table_failing", what, advice)
+        };
+        known.borrow().iter().map(trouble).collect()
+    });
+    tokio::spawn(async move {
+        loop {
+            // A store that does not answer says nothing about the tables.
+            match live.check().await {
+                Err(sealer::Error::Store { .. }) => {}
+                checked => drop(failure.send_replace(checked.err().map(|error| error.to_string()))),
+            }
+            tokio::time::sleep(COMPARE_EVERY).await;
+        }
+    });
 }
 
 /// Returns the bucket that the log is sealed into, named after the dataset. Returns `None` if a configured

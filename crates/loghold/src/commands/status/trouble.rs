@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 20] = [
+pub(crate) const CODES: [(&str, &str); 21] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -29,6 +29,7 @@ pub(crate) const CODES: [(&str, &str); 20] = [
     ("log_away", PAGE),
     ("log_not_trimmed", TICKET),
     ("job_failing", PAGE),
+    ("table_failing", PAGE),
     ("certificate_ends", TICKET),
     ("certificate_ended", PAGE),
     ("planner_stopped", PAGE),

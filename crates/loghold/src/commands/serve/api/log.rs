@@ -29,6 +29,7 @@ use crate::commands::log::trim::{NotTrimmed, Trimmed, UNSEEN_HINT, trim};
 use crate::commands::log::truncate::{SEALED_HINT, truncate};
 use crate::commands::serve::api::log_keys::{Keys, append_key};
 use crate::commands::serve::api::reply::Problem;
+use crate::commands::serve::readers::Readers;
 use crate::commands::status::trouble::Trouble;
 use crate::exit::Outcome;
 use crate::path_report::PathReport;
@@ -52,6 +53,7 @@ pub(crate) struct OfferedLog {
     consumers: Mutex<HashMap<String, Known>>,
     /// The retention rules, and why the last trim failed, if it did.
     keep: Mutex<(Vec<Keep>, Option<String>)>,
+    readers: Readers,
 }
 
 /// One log, for as long as it stays in the directory.
@@ -136,7 +138,11 @@ pub(super) enum Form {
 
 impl OfferedLog {
     /// Opens the log for reading, and starts to apply the retention rules. Needs a tokio runtime around it.
-    pub(in crate::commands::serve) fn offer(dir: &Path, keep: &[Keep]) -> Outcome<Arc<OfferedLog>> {
+    pub(in crate::commands::serve) fn offer(
+        dir: &Path,
+        keep: &[Keep],
+        readers: Readers,
+    ) -> Outcome<Arc<OfferedLog>> {
         let log = Arc::new(OfferedLog {
             dir: dir.to_owned(),
             opened: ArcSwap::new(Opened::new(Reader::open(dir)?, None)),
@@ -145,6 +151,7 @@ impl OfferedLog {
             keys: Mutex::default(),
             consumers: Mutex::default(),
             keep: Mutex::new((keep.to_vec(), None)),
+            readers,
         });
         tokio::spawn(Arc::clone(&log).keep_small());
         Ok(log)
@@ -230,7 +237,7 @@ impl OfferedLog {
 
     /// Replaces the retention rules until the program ends.
     pub(super) fn set_keep(&self, keep: Vec<Keep>) -> Result<LogReport, Problem> {
-        Keep::apply(&keep, &self.writer()?)?;
+        Keep::apply(&keep, &self.writer_to_trim()?)?;
         *locked(&self.keep) = (keep, None);
         self.report()
     }
@@ -244,9 +251,9 @@ impl OfferedLog {
                 let trimmed = if keep.is_empty() {
                     Ok(())
                 } else {
-                    log.writer().and_then(|log| Keep::apply(&keep, &log))
+                    log.writer_to_trim().and_then(|log| Ok(Keep::apply(&keep, &log)?))
                 };
-                locked(&log.keep).1 = trimmed.err().map(|error| error.to_string());
+                locked(&log.keep).1 = trimmed.err().map(|failure| failure.message);
             };
             // The status reports a failure, and the next trim tries again.
             let _failed = tokio::task::spawn_blocking(trim).await;
@@ -402,8 +409,15 @@ impl OfferedLog {
         self.written()?.writer.clone().ok_or(Error::Closed)
     }
 
+    /// Returns the writer, after each part of this program that will read the log has become a consumer.
+    fn writer_to_trim(&self) -> Outcome<Log> {
+        let writer = self.writer()?;
+        self.readers.register(|dir| self.is_in(dir))?;
+        Ok(writer)
+    }
+
     pub(super) fn trim(&self, arguments: &TrimArguments) -> Result<Trimmed, Problem> {
-        trim(&self.writer()?, arguments).map_err(|error| refusal(error, "not_seen", UNSEEN_HINT))
+        trim(&self.writer_to_trim()?, arguments).map_err(|error| refusal(error, "not_seen", UNSEEN_HINT))
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,16 +24,9 @@ pub(in crate::commands::serve) struct Files {
     made: Arc<InMemory>,
     /// When an answer last named each of the made objects.
     named: Arc<Mutex<HashMap<Path, Duration>>>,
-    /// How often a manifest list was read. After that, the query that asked for the table has begun to read
-    /// rows.
-    lists_read: Arc<AtomicU64>,
 }
 
 impl Files {
-    pub(super) fn lists_read(&self) -> u64 {
-        self.lists_read.load(Ordering::Relaxed)
-    }
-
     /// Keeps the objects that an answer is about to name, and removes those that no answer has named for
     /// [`KEPT_FOR`].
     pub(super) async fn keep(&self, objects: Vec<(Path, Bytes)>) -> Result<()> {
@@ -58,12 +50,7 @@ impl Layer for Files {
     async fn get(&self, store: &AnyStore, location: &Path, options: GetOptions) -> Result<GetResult> {
         match self.made.get_opts(location, options.clone()).await {
             Err(object_store::Error::NotFound { .. }) => store.get_opts(location, options).await,
-            found => {
-                if !options.head && location.filename().is_some_and(|name| name.starts_with("snap-")) {
-                    self.lists_read.fetch_add(1, Ordering::Relaxed);
-                }
-                found
-            }
+            found => found,
         }
     }
 }

@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use fleet::side_by_side;
-use host::{Clock, locked};
+use host::locked;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 use sealer::{Dataset, IcebergManifests, IcebergTable, LiveStore, SealedTables, Store};
-use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::spawn_blocking;
 
 use crate::commands::serve::catalog::files::Files;
@@ -23,9 +21,6 @@ const FOLDERS_MAX: usize = 1_000;
 /// How many footers are read before queries first use them, and by how many threads.
 const FOOTERS_FIRST: usize = 256;
 const FOOTER_READERS: usize = 8;
-
-/// Requests for different tables can belong to one query if they come within this time.
-const QUERY_MAX: Duration = Duration::from_secs(1);
 
 /// A bucket, as engines read it and as the catalog does.
 pub(in crate::commands::serve) struct Served {
@@ -45,8 +40,6 @@ pub(super) struct Source {
     files: Files,
     store: Store,
     contents: Contents,
-    /// The last state that was read, and the tables that were given out from it.
-    given: AsyncMutex<Option<Given>>,
     manifests: Mutex<HashMap<String, IcebergManifests>>,
     /// The tables whose footers are being read.
     with_readers: Mutex<HashSet<String>>,
@@ -55,13 +48,6 @@ pub(super) struct Source {
 enum Contents {
     Live(LiveStore),
     Sealed(Arc<Mutex<SealedTables>>),
-}
-
-struct Given {
-    dataset: Dataset,
-    at: Duration,
-    lists_read: u64,
-    tables: HashSet<String>,
 }
 
 impl Source {
@@ -81,7 +67,6 @@ impl Source {
             files: served.files.clone(),
             store,
             contents,
-            given: AsyncMutex::default(),
             manifests: Mutex::default(),
             with_readers: Mutex::default(),
         })
@@ -103,29 +88,15 @@ impl Source {
         Ok(self.look().await?.tables().map(str::to_owned).collect())
     }
 
-    /// Returns a table in its current state. All tables of one query come from the same state. A new query
-    /// has begun if the same table is requested again, if rows were read in the meantime, or after
-    /// [`QUERY_MAX`].
+    /// Returns a table with every record that was acknowledged before this call. The protocol does not say which
+    /// requests belong to one query, so two tables of a query may show two moments.
     pub(super) async fn table(self: &Arc<Source>, name: &str) -> Result<Option<IcebergTable>> {
-        let now = || Clock::system().monotonic();
-        let mut given = self.given.lock().await;
-        let is_same_query = |given: &Given| {
-            !given.tables.contains(name)
-                && given.lists_read == self.files.lists_read()
-                && now().saturating_sub(given.at) < QUERY_MAX
-        };
-        if !given.as_ref().is_some_and(is_same_query) {
-            let lists_read = self.files.lists_read();
-            let dataset = self.look().await?;
-            *given = Some(Given { dataset, at: now(), lists_read, tables: HashSet::new() });
-        }
-        let Some(given) = given.as_mut() else { return Ok(None) };
-        given.tables.insert(name.to_owned());
-        let table = self.with_manifests(name, |known| given.dataset.iceberg(name, &self.location, known));
+        let dataset = self.look().await?;
+        let table = self.with_manifests(name, |known| dataset.iceberg(name, &self.location, known));
         if let Some(table) = &table {
             let objects = table.objects.iter().map(|(name, bytes)| (self.path(name), bytes.clone()));
             self.files.keep(objects.collect()).await?;
-            self.read_footers(name, &given.dataset);
+            self.read_footers(name, &dataset);
         }
         Ok(table)
     }
@@ -183,8 +154,14 @@ pub(super) async fn find(served: &[Served]) -> Result<BTreeMap<String, Arc<Sourc
         let live = bucket.live.iter().map(|(live, prefix)| (prefix.clone(), Some(live.clone())));
         let found: Vec<_> = live.chain(sealed.into_iter().map(|prefix| (prefix, None))).collect();
         for (prefix, live) in found {
+            let planned = live.as_ref().map(|live| live.plan().dataset.clone());
             let source = Source::new(bucket, prefix, live)?;
-            let Some(name) = source.look().await?.name().map(str::to_owned) else { continue };
+            let name = match source.look().await {
+                // Its own tables report the error. The other datasets are not affected.
+                Err(_) if planned.is_some() => planned,
+                looked => looked?.name().map(str::to_owned),
+            };
+            let Some(name) = name else { continue };
             let name = if sources.contains_key(&name) { format!("{}_{name}", bucket.name) } else { name };
             sources.insert(name, Arc::new(source));
         }

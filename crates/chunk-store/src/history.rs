@@ -1,0 +1,161 @@
+//! `History`: which records of which logs are in a store. Pure.
+//!
+//! Each timeline has one writer, and records are sealed in order. So one number for each timeline says which of
+//! its records are sealed, in the log that was sealed and in every copy of it.
+
+use std::collections::BTreeMap;
+
+use rtrans::{Place, TransId};
+use serde::{Deserialize, Serialize};
+
+/// How many timelines are remembered: as many as a log remembers.
+const TIMELINES_MAX: usize = 1024;
+
+/// The sealed records, by their timelines.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    /// A timeline with this number or a higher one has sealed records only if `sealed` names it. Of other
+    /// timelines nothing is known.
+    known_from: u64,
+    /// The last sealed record of each timeline, by its id in the log.
+    sealed: BTreeMap<u64, u64>,
+}
+
+impl Default for History {
+    /// Returns the history of which nothing is known.
+    fn default() -> History {
+        History { known_from: u64::MAX, sealed: BTreeMap::new() }
+    }
+}
+
+/// The timelines of one log, and its end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timelines<'a> {
+    /// Where each timeline begins, oldest first.
+    pub(crate) starts: &'a [Place],
+    /// The id of the next record.
+    pub(crate) next: TransId,
+}
+
+impl Timelines<'_> {
+    /// Returns each timeline that has records, with its first and its last record.
+    fn runs(self) -> impl Iterator<Item = (u64, u64, u64)> {
+        let ends = self.starts.iter().skip(1).map(|start| start.id).chain([self.next]);
+        let runs = self.starts.iter().zip(ends).map(move |(start, end)| (start, end.min(self.next)));
+        runs.filter(|(start, end)| start.id < *end)
+            .map(|(start, end)| (start.timeline(), start.id.get(), end.get() - 1))
+    }
+}
+
+impl History {
+    /// Returns what follows from the place of the last sealed record alone, which is all that earlier versions
+    /// noted. No timeline that began later can have a sealed record.
+    pub(crate) fn of_last(last: Place) -> History {
+        History { known_from: last.timeline(), sealed: BTreeMap::from([(last.timeline(), last.id.get())]) }
+    }
+
+    /// Returns this history after all records of a log were sealed. `is_only_log` says that the store has no
+    /// records of any other log.
+    pub(crate) fn with(&self, log: Timelines<'_>, is_only_log: bool) -> History {
+        let mut sealed = self.sealed.clone();
+        for (timeline, _, last) in log.runs() {
+            let known = sealed.entry(timeline).or_default();
+            *known = last.max(*known);
+        }
+        let of_log = match log.runs().next() {
+            Some((_, 1, _)) => 1,
+            // The first records are older than all timelines that the log remembers.
+            Some((timeline, ..)) => timeline,
+            None if log.next == TransId::FIRST => 1,
+            None => u64::MAX,
+        };
+        let mut known_from = if is_only_log { of_log } else { of_log.max(self.known_from) };
+        while sealed.len() > TIMELINES_MAX {
+            let forgotten = sealed.pop_first().map_or(0, |(timeline, _)| timeline);
+            known_from = known_from.max(forgotten.saturating_add(1));
+        }
+        History { known_from, sealed }
+    }
+
+    /// Adds what another note of the same chunk knows.
+    pub(crate) fn merge(mut self, other: &History) -> History {
+        for (timeline, last) in &other.sealed {
+            let known = self.sealed.entry(*timeline).or_default();
+            *known = (*last).max(*known);
+        }
+        History { known_from: self.known_from.min(other.known_from), ..self }
+    }
+
+    /// Returns the record of a log before which all are known to be sealed.
+    pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
+        let last = log.runs().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));
+        TransId::after(last.max().and_then(TransId::new))
+    }
+
+    /// Returns the first record of a log that is not sealed. `None` if this history cannot prove which one it
+    /// is.
+    pub(crate) fn first_unsealed(&self, log: Timelines<'_>) -> Option<TransId> {
+        let first = self.sealed_before(log);
+        let is_known = |timeline: u64| timeline >= self.known_from || self.sealed.contains_key(&timeline);
+        let mut runs = log.runs();
+        let run = runs.find(|(_, begin, last)| (*begin..=*last).contains(&first.get()));
+        (first == log.next || run.is_some_and(|(timeline, ..)| is_known(timeline))).then_some(first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(number: u64) -> TransId {
+        TransId::new(number).unwrap()
+    }
+
+    /// Calls `work` with a log of these timelines, given as their first records and numbers.
+    fn log<T>(starts: &[(u64, u64)], last: u64, work: impl FnOnce(Timelines<'_>) -> T) -> T {
+        let starts: Vec<Place> =
+            starts.iter().map(|(first, timeline)| Place::new(id(*first), *timeline)).collect();
+        work(Timelines { starts: &starts, next: id(last + 1) })
+    }
+
+    fn first_unsealed(history: &History, starts: &[(u64, u64)], last: u64) -> Option<u64> {
+        log(starts, last, |log| history.first_unsealed(log)).map(TransId::get)
+    }
+
+    #[test]
+    fn every_copy_of_a_log_knows_where_its_own_records_begin() {
+        let sealed = log(&[(1, 10), (84, 20), (91, 30)], 100, |log| History::default().with(log, true));
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (84, 20), (91, 30)], 120), Some(101), "the same log");
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (84, 20)], 85), Some(86), "a backup");
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (84, 20), (86, 40)], 120), Some(86), "appended to");
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (51, 40)], 60), Some(51), "rolled back");
+        assert_eq!(first_unsealed(&sealed, &[(1, 5)], 30), Some(1), "another log, even an older one");
+        assert_eq!(first_unsealed(&sealed, &[], 0), Some(1), "an empty log");
+        assert_eq!(first_unsealed(&sealed, &[], 30), None, "a log without timelines");
+    }
+
+    #[test]
+    fn the_records_of_an_earlier_log_stay_known() {
+        let one = log(&[(1, 10)], 100, |log| History::default().with(log, true));
+        let both = log(&[(1, 50)], 30, |log| one.with(log, false));
+        assert_eq!(first_unsealed(&both, &[(1, 10)], 110), Some(101));
+        assert_eq!(first_unsealed(&both, &[(1, 50)], 40), Some(31));
+    }
+
+    #[test]
+    fn the_last_place_alone_proves_only_what_came_with_it_or_later() {
+        let sealed = History::of_last(Place::new(id(100), 30));
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (91, 30), (96, 40)], 120), Some(96));
+        assert_eq!(first_unsealed(&sealed, &[(1, 40)], 30), Some(1));
+        assert_eq!(first_unsealed(&sealed, &[(1, 10), (86, 40)], 120), None);
+    }
+
+    #[test]
+    fn a_forgotten_timeline_is_not_taken_for_an_unsealed_one() {
+        let starts: Vec<(u64, u64)> = (1..=2000).map(|number| (number, number)).collect();
+        let sealed = log(&starts, 2000, |log| History::default().with(log, true));
+        assert_eq!(sealed.sealed.len(), TIMELINES_MAX);
+        assert_eq!(first_unsealed(&sealed, &starts[..500], 500), None);
+        assert_eq!(first_unsealed(&sealed, &starts[..1500], 1500), Some(1501));
+    }
+}

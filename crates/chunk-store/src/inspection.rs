@@ -1,0 +1,145 @@
+//! Examines every manifest of a store, and repairs the one fault that Loghold itself could cause.
+
+use std::collections::{BTreeSet, HashSet};
+
+use crate::chain::ManifestChain;
+use crate::error::Error;
+use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, manifest_name, sequence_of};
+use crate::origin::Origin;
+use crate::place::Created;
+use crate::store::Store;
+
+/// An object of a store that is missing, or not as it was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The name of the object.
+    pub name: String,
+    /// What is wrong with it.
+    pub what: String,
+}
+
+/// The problems that were found so far, at most one for each object.
+#[derive(Debug, Default)]
+pub struct Problems {
+    found: Vec<Problem>,
+    names: HashSet<String>,
+}
+
+impl Problems {
+    /// Notes damage as a problem, and returns `None` for it.
+    ///
+    /// # Errors
+    /// Every other error, because it says nothing about what the store contains.
+    pub fn note<T>(&mut self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(Error::Damaged { name, what }) => {
+                if self.names.insert(name.clone()) {
+                    self.found.push(Problem { name, what });
+                }
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Returns the problems in the order in which they were found.
+    pub fn into_vec(self) -> Vec<Problem> {
+        self.found
+    }
+
+    fn add(&mut self, name: String, what: String) {
+        drop(self.note::<()>(Err(Error::damaged(name, what))));
+    }
+}
+
+/// What the manifests of a store say, as far as they can be read.
+#[derive(Debug)]
+pub struct Inspection {
+    /// The manifests up to the first one that is missing or wrong.
+    pub chain: ManifestChain,
+    /// How many manifests the store should have.
+    pub manifests: u64,
+    /// The chunks that no manifest replaces, also those after a break in the chain.
+    pub chunks: Vec<Manifest>,
+}
+
+/// Reads every manifest from its own object, and continues after each problem.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Error> {
+    // The listing comes first, so that the chain has all listed manifests even while a sealer adds some.
+    let names = store.place().list(MANIFESTS, "")?;
+    let mut chain = ManifestChain::of(store);
+    let refreshed = chain.refresh();
+    let first_bad = chain.next_sequence();
+    let listed = names.iter().filter_map(|name| sequence_of(name));
+    let numbers: BTreeSet<u64> = listed.chain(1..first_bad).collect();
+    let (mut later, mut before) = (Vec::new(), 0);
+    for number in numbers {
+        if number > before + 1 {
+            let more = number - before - 2;
+            let more = if more > 0 { format!(", and so are the {more} after it") } else { String::new() };
+            problems.add(manifest_name(before + 1), format!("it is missing{more}"));
+        }
+        before = number;
+        let in_chain =
+            usize::try_from(number).ok().and_then(|number| chain.manifests().get(number.checked_sub(1)?));
+        match (problems.note(store.manifest(number))?, in_chain) {
+            (Some(None), _) => problems.add(manifest_name(number), "it is missing".to_owned()),
+            (Some(Some(stored)), Some(known)) if stored != *known => {
+                problems.add(manifest_name(number), "it differs from its copy in checkpoints/".to_owned());
+            }
+            (Some(Some(stored)), None) if number > first_bad => later.push(stored),
+            _ => {}
+        }
+    }
+    if problems.note(refreshed)?.is_some() {
+        problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
+    }
+    let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();
+    let chunks = chain.live().into_iter().chain(&later).filter(|chunk| !replaced.contains(&chunk.chunk));
+    let chunks = chunks.cloned().collect();
+    Ok(Inspection { manifests: before.max(chain.next_sequence() - 1), chain, chunks })
+}
+
+/// Whether a repair continues one that another process has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Begun {
+    /// The other process may still run, so the repair is refused.
+    Refuse,
+    /// A person has made sure that the other process has ended.
+    Finish,
+}
+
+/// Repairs a store whose last manifest is a compaction of chunks that another compaction had replaced. Earlier
+/// versions wrote such a manifest when they lost a race. No reader accepts it, so nothing depends on it.
+///
+/// The manifest is moved to `set-aside/`, and its new name is returned. `None` if the chain is whole.
+///
+/// # Errors
+/// [`Error::Damaged`] for any other damage, which is left as it is; [`Error::Store`].
+pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
+    let mut chain = ManifestChain::of(store);
+    let damage = match chain.refresh() {
+        Err(damage @ Error::Damaged { .. }) => damage,
+        whole => return whole.map(|()| None),
+    };
+    let sequence = chain.next_sequence();
+    let lost_race = store.manifest(sequence)?.filter(|manifest| chain.has_lost_race(manifest));
+    let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
+    let is_last = !after.iter().any(|name| sequence_of(name).is_some());
+    let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };
+    let (name, bytes) = (manifest_name(sequence), manifest.encode());
+    let aside = format!("set-aside/{sequence:020}-{}.json", manifest.digest());
+    // Only one repair may remove the manifest. A second one could remove the next manifest of this number.
+    if store.place().put_new(&aside, bytes.clone().into())? == Created::Before && begun == Begun::Refuse {
+        let what = format!("{aside} shows that another repair is running, or was interrupted");
+        return Err(Error::Store { what, is_transient: true });
+    }
+    if store.place().get(&name, MANIFEST_BYTES_MAX)?.is_some_and(|stored| stored == bytes) {
+        store.place().remove(&name)?;
+    }
+    Ok(Some(aside))
+}

@@ -1,0 +1,83 @@
+//! `Note`: an object in `timelines/`. It says which log may continue after a chunk, and with which record.
+
+use bytes::Bytes;
+use rtrans::{Place, TransId};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::history::History;
+use crate::manifest::Manifest;
+use crate::store::Store;
+
+/// The directory of the notes.
+pub(crate) const TIMELINES: &str = "timelines";
+
+/// Ample for the longest history.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// A note. The fields are sorted by name, because the JSON is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Note {
+    /// The id of the chunk; empty if an earlier version wrote the note.
+    pub(crate) chunk: String,
+    /// Whether the chunk before had a note. That one is only removed after this chunk's manifest was written.
+    pub(crate) follows_note: bool,
+    pub(crate) history: History,
+    /// Whether a person has asked for this log to continue the store. Otherwise the chunk was made of it.
+    pub(crate) is_continuation: bool,
+    /// The record of the log that follows the chunk.
+    pub(crate) next: u64,
+    /// The number of the chunk's manifest.
+    pub(crate) sequence: u64,
+    /// A timeline that the log has, and on which it had all records before `next`. 0 identifies no log.
+    pub(crate) timeline: u64,
+}
+
+impl Note {
+    /// Reads the note of this name, which begins with the chunk's `last_record`. `None` if it is gone, or is no
+    /// note.
+    pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<Note>, Error> {
+        let Some(bytes) = get(store, name)? else { return Ok(None) };
+        Ok(serde_json::from_slice(&bytes).ok().or_else(|| Note::of_name(name, chunk)))
+    }
+
+    /// Reads the note of an unknown chunk. `None` if an earlier version wrote it.
+    pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<Note>, Error> {
+        Ok(get(store, name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// Earlier versions wrote empty objects, whose names have the timeline.
+    fn of_name(name: &str, chunk: &Manifest) -> Option<Note> {
+        let timeline = name.strip_prefix(&chunk.last_record)?.strip_prefix('-')?.parse().ok()?;
+        let last = TransId::new(chunk.last_transid)?;
+        Some(Note {
+            chunk: String::new(),
+            follows_note: false,
+            history: History::of_last(Place::new(last, timeline)),
+            is_continuation: false,
+            next: last.next().get(),
+            sequence: chunk.sequence,
+            timeline,
+        })
+    }
+
+    /// Writes the note, and returns its name.
+    pub(crate) fn write(&self, store: &Store, chunk: &Manifest) -> Result<String, Error> {
+        let name = format!("{}-{}", chunk.last_record, self.timeline);
+        // Earlier versions skip a name that does not end with the timeline.
+        let name = if self.is_continuation { format!("{name}-continues-{}", self.next) } else { name };
+        let mut bytes = serde_json::to_vec(self).expect("numbers and texts become JSON");
+        bytes.push(b'\n');
+        store.place().put(&format!("{TIMELINES}/{name}"), bytes.into())?;
+        Ok(name)
+    }
+
+    /// Returns the record of the log that follows the chunk.
+    pub(crate) fn next(&self) -> TransId {
+        TransId::new(self.next).unwrap_or(TransId::FIRST)
+    }
+}
+
+fn get(store: &Store, name: &str) -> Result<Option<Bytes>, Error> {
+    store.place().get(&format!("{TIMELINES}/{name}"), BYTES_MAX)
+}

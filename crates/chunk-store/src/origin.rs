@@ -1,0 +1,278 @@
+//! `Origin`: decides whether a log belongs to a store, and where it continues after the sealed records.
+//! Sealers, readers and followers all ask here, so that none of them joins a log and a store with different
+//! histories.
+
+use rtrans::{Likeness, Place, Reader, TransId};
+
+use crate::chain::ManifestChain;
+use crate::error::{Error, Halt};
+use crate::history::{History, Timelines};
+use crate::manifest::{Manifest, manifest_name};
+use crate::note::{Note, TIMELINES};
+use crate::same_log::has_last_record;
+use crate::store::Store;
+
+/// How often the store is read again because a sealer has added a chunk in the meantime.
+const RACES_MAX: usize = 64;
+
+/// How many notes of other chunks are searched for a sign of missing manifests.
+const STRAYS_MAX: usize = 64;
+
+/// The notes of the last sealed chunk. Chunks of the first releases have none.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    /// Whether the store was read, and which chunk was the last one then.
+    is_read: bool,
+    head: Option<String>,
+    /// The notes with their names.
+    notes: Vec<(String, Note)>,
+    /// The number of a manifest that was written, and is not there any more.
+    missing: Option<u64>,
+    /// The names of the notes that were there when this was noticed.
+    strays: Vec<String>,
+}
+
+/// How a log relates to the sealed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Join {
+    /// This record of the log follows the last sealed one. Its number in the store may be another.
+    At(TransId),
+    /// All records of the log are sealed, and the store has more. The log may be a copy that still catches up.
+    Behind,
+}
+
+impl Origin {
+    /// Reads the notes of the chain's last chunk. The chain may grow by this.
+    ///
+    /// # Errors
+    /// Those of [`ManifestChain::refresh`].
+    pub fn of(chain: &mut ManifestChain) -> Result<Origin, Error> {
+        for _ in 0..RACES_MAX {
+            let (store, head) = (chain.store(), chain.head());
+            let names = store.place().list(TIMELINES, "")?;
+            let mut origin = Origin { is_read: true, head: id_of(head), ..Origin::default() };
+            for (name, head) in names.iter().filter_map(|name| Some((name, head?))) {
+                if name.starts_with(&head.last_record) {
+                    origin.notes.extend(Note::read(store, name, head)?.map(|note| (name.clone(), note)));
+                }
+            }
+            // A sealer removes the notes of a chunk after it has published the next one. So they are only
+            // complete if the chunk is still the last one now.
+            if !names.is_empty() {
+                chain.refresh()?;
+            }
+            if id_of(chain.head()) == origin.head {
+                if origin.notes.is_empty() {
+                    origin.missing = missing_manifest(chain, &names)?;
+                    origin.strays = origin.missing.map_or_else(Vec::new, |_| names);
+                }
+                return Ok(origin);
+            }
+        }
+        Err(overtaken())
+    }
+
+    /// Checks that the store has not lost its newest manifests, as far as the notes show it. Call it before a
+    /// manifest is written, which would take the place of a lost one.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`].
+    pub fn expect_whole(&self) -> Result<(), Error> {
+        let what = "it is missing: a note in timelines/ shows that the store had more chunks";
+        self.missing.map_or(Ok(()), |sequence| Err(Error::damaged(manifest_name(sequence), what)))
+    }
+
+    /// Removes the notes that show the loss of manifests, after a person has accepted it.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn forget_missing(&self, store: &Store) -> Result<(), Error> {
+        self.strays.iter().try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
+    }
+
+    /// Finds where a log continues after the chain. If the two do not fit, the store is read again, because a
+    /// sealer may have sealed and trimmed records in the meantime. An empty store begins with the first record
+    /// that the log still has.
+    ///
+    /// # Errors
+    /// [`Halt::LogDiffers`] when the log has records of another history; errors of the store and the log.
+    pub fn join(&mut self, chain: &mut ManifestChain, log: &Reader) -> Result<Join, Error> {
+        if !self.is_read || self.missing.is_some() || self.head != id_of(chain.head()) {
+            *self = Origin::of(chain)?;
+        }
+        for race in 0..RACES_MAX {
+            let next = log.next_id();
+            let joined = match chain.head() {
+                Some(head) => self.compare(head, log),
+                None => Ok(log.first_id()),
+            };
+            let is_in_doubt = match joined {
+                Ok(at) => at < log.first_id() || (self.head.is_none() && at > TransId::FIRST),
+                Err(Error::Halted(_)) => true,
+                Err(error) => return Err(error),
+            };
+            let head = self.head.clone();
+            if is_in_doubt {
+                chain.refresh()?;
+            }
+            if id_of(chain.head()) != head || (is_in_doubt && head.is_some() && race == 0) {
+                *self = Origin::of(chain)?;
+                continue;
+            }
+            let sealed_before = || self.history().sealed_before(Timelines { starts: &log.timelines(), next });
+            return match joined {
+                Err(_) if sealed_before() == next => Ok(Join::Behind),
+                joined => joined.map(Join::At),
+            };
+        }
+        Err(overtaken())
+    }
+
+    /// Returns the record of a log that follows the last chunk, without a request to the store. This works even
+    /// if the chunk's records were trimmed.
+    ///
+    /// # Errors
+    /// [`Halt::LogDiffers`] when the log does not continue this chunk; [`Error::Log`].
+    pub fn compare(&self, head: &Manifest, log: &Reader) -> Result<TransId, Error> {
+        let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+        // A sealer that lost a race leaves its note, and its chunk may end with an equal record.
+        let is_own = |note: &Note| note.chunk == head.chunk && !note.is_continuation;
+        let has_own = self.notes().any(is_own);
+        let mut found = None;
+        for note in self.notes().filter(|note| note.chunk == head.chunk || !has_own) {
+            if found < Some(note.next()) && fits(note, head, log)? {
+                found = Some(note.next());
+            }
+        }
+        if found.is_none() && self.notes().all(|note| note.is_continuation) {
+            found = has_last_record(head, log, sealed)?.then(|| sealed.next());
+        }
+        found.ok_or_else(|| Halt::LogDiffers { sealed, last: log.last() }.into())
+    }
+
+    /// Notes which log the next chunk is made of, and returns the origin of that chunk. `last` is the place of
+    /// its last record in the log. Call it before the chunk's manifest is written.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn note(&self, store: &Store, chunk: &Manifest, log: &Reader, last: Place) -> Result<Origin, Error> {
+        let mut origin = Origin { is_read: true, head: id_of(Some(chunk)), ..Origin::default() };
+        let has_same_ids = last.id.get() == chunk.last_transid;
+        // Timeline 0 exists in every log, so such a note would say nothing.
+        if last.timeline() == 0 && has_same_ids {
+            return Ok(origin);
+        }
+        let timelines = Timelines { starts: &log.timelines(), next: last.id.next() };
+        let note = Note {
+            chunk: chunk.chunk.clone(),
+            follows_note: !self.notes.is_empty(),
+            history: self.history().with(timelines, has_same_ids),
+            is_continuation: false,
+            next: last.id.next().get(),
+            sequence: chunk.sequence,
+            timeline: last.timeline(),
+        };
+        match note.write(store, chunk) {
+            Ok(name) => origin.notes.push((name, note)),
+            // The credentials may not allow this write, which the first releases did not make. Then the log is
+            // recognized by the bytes of its record, which needs equal ids.
+            Err(error) if has_same_ids && !error.is_transient() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(origin)
+    }
+
+    /// Returns the first record of a log that is not in the store. `None` if the notes cannot prove which one it
+    /// is.
+    pub fn first_unsealed(&self, log: &Reader) -> Option<TransId> {
+        let next = log.next_id();
+        self.history().first_unsealed(Timelines { starts: &log.timelines(), next })
+    }
+
+    /// Lets a log continue the store with this record, which gets the number after the last sealed one. The
+    /// write of the note is the commit point. It counts only as long as `head` is the last chunk.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn continue_with(
+        &self,
+        store: &Store,
+        head: &Manifest,
+        log: &Reader,
+        next: TransId,
+    ) -> Result<(), Error> {
+        let note = Note {
+            chunk: head.chunk.clone(),
+            follows_note: false,
+            history: self.history().with(Timelines { starts: &log.timelines(), next }, false),
+            is_continuation: true,
+            next: next.get(),
+            sequence: head.sequence,
+            timeline: log.place(next).timeline(),
+        };
+        note.write(store, head).map(drop)
+    }
+
+    /// Removes the notes. Call it when another chunk has become the last one.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn forget(&self, store: &Store) -> Result<(), Error> {
+        self.notes.iter().try_for_each(|(name, _)| store.place().remove(&format!("{TIMELINES}/{name}")))
+    }
+
+    fn notes(&self) -> impl Iterator<Item = &Note> {
+        self.notes.iter().map(|(_, note)| note)
+    }
+
+    fn history(&self) -> History {
+        let is_own = |note: &Note| Some(&note.chunk) == self.head.as_ref();
+        let has_own = self.notes().any(|note| is_own(note) && !note.is_continuation);
+        let notes = self.notes().filter(|note| is_own(note) || !has_own);
+        notes.fold(History::default(), |all, note| all.merge(&note.history))
+    }
+}
+
+/// Returns true if a log is the one that a note describes.
+fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
+    let last = note.next().previous();
+    let likeness = log.look(Place::new(last.unwrap_or(TransId::FIRST), note.timeline))?;
+    let has_timeline = match likeness {
+        Likeness::Same => true,
+        Likeness::Until(shared) => shared >= last,
+        Likeness::Other => false,
+    };
+    match last {
+        _ if !has_timeline => Ok(false),
+        // A program that does not keep timelines may have written to the log.
+        Some(last) if !note.is_continuation => has_last_record(head, log, last),
+        // A copy of the log may have the timeline too, and more of the sealed records or fewer.
+        _ => {
+            let next = log.next_id();
+            let sealed_before = note.history.sealed_before(Timelines { starts: &log.timelines(), next });
+            Ok((sealed_before..=next).contains(&note.next()))
+        }
+    }
+}
+
+/// Returns the number of the next manifest, if a note shows that it was written. The last chunk has no note.
+fn missing_manifest(chain: &ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
+    let next = chain.next_sequence();
+    for name in names.iter().take(STRAYS_MAX) {
+        let was_written = |note: Note| note.sequence > next || (note.sequence == next && note.follows_note);
+        if Note::read_any(chain.store(), name)?.is_some_and(was_written) {
+            // The note may be newer than the chain.
+            return Ok(chain.store().manifest(next)?.is_none().then_some(next));
+        }
+    }
+    Ok(None)
+}
+
+fn id_of(chunk: Option<&Manifest>) -> Option<String> {
+    chunk.map(|chunk| chunk.chunk.clone())
+}
+
+fn overtaken() -> Error {
+    let what = "comparing the log with the store: a sealer added chunks all the time".to_owned();
+    Error::Store { what, is_transient: true }
+}

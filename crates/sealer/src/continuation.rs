@@ -1,0 +1,137 @@
+//! `continue_store`: lets a new, restored or rolled back log continue a store, and keeps the records of both.
+
+use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, open_consumer, register};
+use rtrans::{Reader, TransId};
+
+use crate::plan::Plan;
+use crate::resume_point::expect_dataset;
+
+/// How often a sealer of the old log may add a chunk in the meantime.
+const RACES_MAX: usize = 8;
+
+/// What a person has decided beyond the continuation itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Continuation {
+    /// The first record of the log that is not in the store. It is only needed where the store cannot prove it.
+    pub from: Option<TransId>,
+    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing.
+    pub accepts_loss: bool,
+}
+
+/// How a log continues a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Continued {
+    /// False if the log belonged to the store already, and nothing was written.
+    pub is_changed: bool,
+    /// The first record of the log that is not sealed.
+    pub first_in_log: TransId,
+    /// The number that this record has in the tables.
+    pub first_in_store: TransId,
+    /// How many records the log has from there on.
+    pub unsealed: u64,
+    /// The first and the last of the records that were trimmed before they were sealed.
+    pub lost: Option<(TransId, TransId)>,
+}
+
+/// Lets a log continue a store whose records it does not have, or not all of them. The sealed records stay. The
+/// log's own records follow them, with the next numbers of the store. The log keeps its ids.
+///
+/// A writer, sealers and readers may run at the same time, and the call can be repeated.
+///
+/// # Errors
+/// [`Error::Plan`] with the key `from` when the store cannot prove which records of the log it has, or proves
+/// that [`Continuation::from`] is wrong. [`Halt::TrimmedUnsealed`], [`Halt::StoreBehind`] and [`Error::Damaged`]
+/// for a loss that was not accepted. Errors of the store and the log.
+pub fn continue_store(
+    plan: &Plan,
+    log: &Reader,
+    store: &Store,
+    how: Continuation,
+) -> Result<Continued, Error> {
+    if plan.parent.is_some() {
+        return Err(Error::plan(
+            "parent",
+            "blocks are linked, so any log with the next block continues the store",
+        ));
+    }
+    let mut chain = ManifestChain::of(store);
+    chain.refresh()?;
+    expect_dataset(plan, &chain)?;
+    register(log, &plan.consumer, Role::Sealer)?;
+    let (mut is_changed, mut lost) = (false, None);
+    for _ in 0..RACES_MAX {
+        // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+        let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
+        chain.refresh()?;
+        let mut origin = Origin::default();
+        let joined = match origin.join(&mut chain, log) {
+            Ok(Join::At(at)) => Some(at),
+            Ok(Join::Behind) | Err(Error::Halted(Halt::LogDiffers { .. })) => None,
+            Err(error) => return Err(error),
+        };
+        if let Err(missing) = origin.expect_whole() {
+            if !how.accepts_loss {
+                return Err(missing);
+            }
+            origin.forget_missing(store)?;
+            is_changed = true;
+        }
+        let head = chain.head();
+        let from = how.from.filter(|_| !is_changed);
+        let unsealed = first_unsealed(joined.or_else(|| origin.first_unsealed(log)), from, log)?;
+        let next = unsealed.max(log.first_id());
+        if next > unsealed {
+            if !how.accepts_loss {
+                return Err(Halt::TrimmedUnsealed { next: unsealed, first: next }.into());
+            }
+            lost = next.previous().map(|last| (unsealed, last));
+        }
+        let sealed = head.and(next.previous());
+        if let Some(position) = position.filter(|position| Some(*position) > sealed) {
+            if joined.is_some() && !how.accepts_loss {
+                return Err(Halt::StoreBehind { position, sealed }.into());
+            }
+            open_consumer(log, &plan.consumer, Role::Sealer)?.reset(sealed)?;
+            is_changed = true;
+        }
+        match head.filter(|_| joined != Some(next)) {
+            // The next round sees whether the note counts.
+            Some(head) => origin.continue_with(store, head, log, next)?,
+            None => return Ok(Continued { is_changed, lost, ..continued(head, log, next) }),
+        }
+        is_changed = true;
+    }
+    let what = "a sealer of another log still adds chunks to the store: stop it first".to_owned();
+    Err(Error::Store { what, is_transient: true })
+}
+
+/// Returns the first unsealed record: the one that the store proves, or else the one that a person names.
+fn first_unsealed(proved: Option<TransId>, named: Option<TransId>, log: &Reader) -> Result<TransId, Error> {
+    let wrong = |what: String| Err(Error::plan("from", what));
+    match (proved, named) {
+        (Some(proved), Some(named)) if proved != named => {
+            wrong(format!("the first record of the log that is not sealed is {proved}, and not {named}"))
+        }
+        (_, Some(named)) if named > log.next_id() => {
+            wrong(format!("the next record of the log is {}, and not {named}", log.next_id()))
+        }
+        (Some(first), _) | (None, Some(first)) => Ok(first),
+        (None, None) => wrong(
+            "the store does not say which records of this log it has, because an earlier version sealed it or the \
+             log keeps no timelines"
+                .to_owned(),
+        ),
+    }
+}
+
+fn continued(head: Option<&Manifest>, log: &Reader, next: TransId) -> Continued {
+    Continued {
+        is_changed: false,
+        first_in_log: next,
+        first_in_store: head.map_or(next, |head| TransId::after(TransId::new(head.last_transid))),
+        unsealed: log.next_id().get().saturating_sub(next.get()),
+        lost: None,
+    }
+}
