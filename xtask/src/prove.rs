@@ -56,6 +56,11 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_STEPS", "4000000")],
     },
     Part {
+        name: "from the log to the table",
+        tests: Tests::Cargo("service", &["--test", "joint"]),
+        variables: &[("LOGHOLD_SEEDS", "1000")],
+    },
+    Part {
         name: "every bit",
         tests: Tests::Cargo("rtrans", &["--test", "it", "proof::damage::"]),
         variables: &[("LOGHOLD_FLIP_STRIDE", "1")],

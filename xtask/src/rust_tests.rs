@@ -13,7 +13,7 @@ pub(crate) const FEATURES: [&str; 2] =
 
 /// The long proofs. Their disks and clocks are simulated, so they do not notice how slowly they run.
 const PROOFS: &str = "(package(rtrans) & test(/^proof::(crashes|damage|faults|full|model|processes)::/)) \
-                      | (package(data-manager) & test(/^model::[^:]+$/))";
+                      | (package(data-manager) & test(/^model::[^:]+$/)) | binary(joint)";
 
 /// Many other tests wait for time limits, so this many more of them run at a time than there are cores.
 const WAITING_TESTS: usize = 2;

@@ -29,7 +29,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "service",
         uses: &["chunk-store", "data-manager", "fleet", "host", "quantity", "rtrans"],
-        uses_in_tests: &[],
+        uses_in_tests: &["sealer"],
     },
     Crate { name: "origin", uses: &[], uses_in_tests: &[] },
     Crate {

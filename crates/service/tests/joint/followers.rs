@@ -1,0 +1,141 @@
+//! Holds that follow the store. Some chunks cannot be downloaded until the faults end.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chunk_store::ManifestChain;
+use data_manager::data_chunk::{ChunkId, dataset_id, hex_id};
+use data_manager::data_source::{
+    BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind,
+};
+use data_manager::{Hold, Options, Parts};
+use host::sim::SimDisk;
+use service::{Error, Follower, Following, HotCopy, Listener, Notice};
+
+use crate::bucket::{Bucket, URL};
+use crate::turns::{Gate, Start};
+use crate::world::World;
+
+pub(crate) const CONSUMER: &str = "hold";
+
+/// The files of the store, for a hold.
+#[derive(Debug)]
+struct Files {
+    bucket: Bucket,
+    is_calm: bool,
+}
+
+impl Files {
+    /// Whether the chunk is one of those that cannot be downloaded, by the last of the 16 digits in its name.
+    fn withholds(&self, digits: &str) -> bool {
+        !self.is_calm && digits.ends_with(['0', '1'])
+    }
+}
+
+impl DataSource for Files {
+    fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>> {
+        let name = request.url.path().trim_start_matches('/');
+        let response = if self.withholds(name.rsplit_once('/').unwrap().0) {
+            Err(SourceError::new(SourceErrorKind::Permanent, "it is withheld"))
+        } else {
+            Ok(FetchResponse::part_of(&self.bucket.objects()[name], request.range))
+        };
+        Box::pin(std::future::ready(response))
+    }
+}
+
+struct Deaf;
+
+impl Listener for Deaf {
+    fn notice(&mut self, _: Notice) {}
+}
+
+pub(crate) fn follower(world: &World, gate: &Gate, number: usize) {
+    let sim = SimDisk::new(world.seed);
+    let mut start = gate.begin();
+    while start.is_some() {
+        start = follow(world, gate, &sim, world.has_hot_copy && number == 0);
+        sim.kill();
+    }
+}
+
+/// Runs one follower until it is killed or fails. Returns how the next one begins.
+fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<Start> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let files = Arc::new(Files { bucket: world.bucket.clone(), is_calm: world.state().is_calm });
+    let sources = vec![("memory".to_owned(), Arc::clone(&files) as Arc<dyn DataSource>)];
+    let parts =
+        Parts { disks: vec![sim.disk()], sources, runtime: Some(runtime.handle().clone()), clock: None };
+    let hold = Hold::open_with(Options::new("/sim"), parts).unwrap();
+    let following =
+        Following { store: URL.to_owned(), blocks: 0..u64::MAX, patience: Duration::MAX, is_endless: true };
+    let chain = ManifestChain::of(&world.bucket.store_behind(gate));
+    let hot_copy = has_log.then(|| HotCopy::of(world.reader(), CONSUMER).unwrap());
+    let (mut follower, starts) =
+        (Follower::new(&hold, following, Some(chain), hot_copy), world.before().starts);
+    loop {
+        let (before, dead) = (world.before(), world.bucket.sealed().dead.clone());
+        if before.starts != starts {
+            return Some(Start::Cold);
+        }
+        match runtime.block_on(catch_up(&mut follower, &hold, &files)) {
+            Ok(_) if gate.is_hit() => {}
+            Ok(waiting) => {
+                assert!(
+                    !waiting.iter().any(|id| dead.contains(&hex(id))),
+                    "a hold waits for a replaced chunk"
+                );
+                expect_no_overlap(&hold);
+                world.count("whole holds", waiting.is_empty().into());
+                if files.is_calm {
+                    expect_live_chunks(world, &hold);
+                }
+            }
+            Err(error) => {
+                world.expect_cause(&before, gate, &error);
+                return gate.begin();
+            }
+        }
+        if gate.begin()? == Start::Cold {
+            return Some(Start::Cold);
+        }
+    }
+}
+
+/// Repeats rounds until only withheld chunks are missing, and returns these.
+async fn catch_up(follower: &mut Follower<'_>, hold: &Hold, files: &Files) -> Result<Vec<ChunkId>, Error> {
+    loop {
+        let waiting = follower.round(&mut Deaf).await?;
+        let coming: Vec<&ChunkId> = waiting.iter().filter(|id| !files.withholds(&hex(id)[..16])).collect();
+        if coming.is_empty() {
+            return Ok(waiting);
+        }
+        for id in coming {
+            hold.chunk_ready(*id).await?;
+        }
+    }
+}
+
+fn expect_no_overlap(hold: &Hold) {
+    let chunks = hold.list_chunks().into_iter().filter_map(|id| hold.get_chunk(id));
+    let mut ranges: Vec<_> = chunks.map(|chunk| chunk.block_range()).collect();
+    ranges.sort_by_key(|range| range.start);
+    assert!(ranges.windows(2).all(|two| two[0].end <= two[1].start), "a hold has rows twice: {ranges:?}");
+}
+
+fn expect_live_chunks(world: &World, hold: &Hold) {
+    let live: BTreeSet<String> =
+        world.bucket.chain().live().iter().map(|chunk| chunk.chunk.clone()).collect();
+    assert_eq!(
+        hold.list_chunks().iter().map(hex).collect::<BTreeSet<_>>(),
+        live,
+        "a hold equals the live chunks"
+    );
+    assert!(live.is_empty() || hold.datasets() == [dataset_id("joint")]);
+}
+
+/// Returns an id as manifests write it.
+fn hex(id: &ChunkId) -> String {
+    hex_id(id).trim_start_matches("0x").to_owned()
+}
