@@ -331,6 +331,29 @@ def test_a_machine_that_wakes_after_a_takeover_adds_no_record(one, machines, pla
         assert records_of(hold, place / name) == records_of(hold, place / "copy")
 
 
+def test_only_confirmed_records_are_sealed_so_that_sealing_continues_after_a_takeover(one, machines, place):
+    log, start, relay, is_sent, words, _ = one
+    hold, _ = machines
+    plan = place / "plan.toml"
+    plan.write_text(
+        f'dataset = "d"\nstore = "file://{place}/store"\nnumbering = "one-per-block"\nfinality = {{ lag = 0 }}\n'
+        'table = [{ file = "records.parquet", columns = "raw" }]\n'
+    )
+    log("front", "append", "--create", stdin=numbered("record", 1, 10))
+    first, replica = relay("front"), start("copy", "replica", *words)
+    is_sent("front", 10)
+    until(lambda: last_of(hold, place / "copy") == 10, "the copy has all")
+    first.kill()
+    replica.kill()
+    log("front", "append", stdin=numbered("old", 11, 15))
+    assert "has not confirmed 5 records" in hold.run("seal", "--end", "--plan", plan, "--log", place / "front").stderr
+    log("copy", "take-over", *words)
+    log("copy", "append", stdin=numbered("new", 11, 12))
+    hold.run("seal", "--end", "--plan", plan, "--log", place / "copy")
+    sealed = hold.run("read", f"file://{place}/store", "0..", "-o", "raw").stdout
+    assert sealed == numbered("record", 1, 10) + numbered("new", 11, 12)
+
+
 def test_histories_with_the_same_record_at_the_end_are_told_apart(one, machines, place):
     log, start, relay, is_sent, words, servers = one
     hold, _ = machines

@@ -150,3 +150,20 @@ fn a_store_keeps_the_types_that_it_began_with() {
         assert!(after.starts_with(&before) && after.lines().count() == 12, "{name}: {after}");
     }
 }
+
+/// A store that a second log has continued. Its note says that record 3 of that log has the number 5.
+#[test]
+fn a_continued_store_is_read_and_sealed_on() {
+    let program = Program::new();
+    let dir = copy_fixture("continued", &program.path("continued"));
+    let (log, url) =
+        (dir.join("log").display().to_string(), format!("file://{}", dir.join("store").display()));
+    let plan = fs::read_to_string(dir.join("plan.toml")).unwrap().replace("file://STORE", &url);
+    program.write("plan.toml", plan);
+    let read = program.run(&["read", "--plan", "plan.toml", "--log", &log, "0..", "-o", "raw"]);
+    assert_eq!(read.stdout, "a\nb\nx\ny\nz\n", "{read:?}");
+    let refused = program.run(&["log", "truncate", "--log", &log, "--after", "1"]);
+    assert!(refused.code == 1 && refused.stderr.contains("archive"), "{refused:?}");
+    let sealed = program.run(&["seal", "--end", "--plan", "plan.toml", "--log", &log, "--json"]).json();
+    assert_eq!(sealed[0]["first_transid"], 5, "{sealed}");
+}
