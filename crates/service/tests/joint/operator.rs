@@ -160,7 +160,8 @@ impl<'a> Operator<'a> {
             let syncs = sim.hold_syncs();
             let append = scope.spawn(|| log.append(TypeNo(1), &record));
             assert!(syncs.wait_for_one(SYNC_WAIT_MAX));
-            let got = other_process.follow(next).next_within(Duration::ZERO).unwrap();
+            let readers = [other_process, Reader::open_on(&sim.disk()).unwrap()];
+            let got = readers.iter().find_map(|log| log.follow(next).next_within(Duration::ZERO).unwrap());
             sim.crash();
             drop(syncs);
             assert!(append.join().unwrap().is_err());
