@@ -159,6 +159,8 @@ GONE = {
     "replaced": lambda log, other: (log.directory.rename(other), shutil.copytree(other, log.directory)),
     "above-moved": lambda log, other: log.directory.parent.rename(other),
     "removed": lambda log, _: shutil.rmtree(log.directory),
+    "file-emptied": lambda log, _: (log.directory / "0" / "data.0").write_bytes(b""),
+    "below-moved": lambda log, other: (log.directory / "0").rename(other),
 }
 
 

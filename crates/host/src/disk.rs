@@ -12,7 +12,7 @@ use std::time::SystemTime;
 
 use rustix::io::Errno;
 
-use crate::file::File;
+use crate::file::{File, Identity};
 use crate::lock::{DirLock, LockError};
 use crate::media::{Media, Onto};
 use crate::real::{ForeignOwner, Real, make_dir};
@@ -130,6 +130,13 @@ impl Disk {
     /// result is `Other`.
     pub fn stat(&self, path: &Path) -> io::Result<Stat> {
         self.at("stat", path, |path| self.media.stat(path))
+    }
+
+    /// Returns which file has this name. The error is `NotFound` if there is none, or only behind a symbolic link.
+    ///
+    /// Unlike [`Disk::stat`], this needs no file handle, and does not slow down the next sync of the file.
+    pub fn identify(&self, path: &Path) -> io::Result<Identity> {
+        self.at("identify", path, |path| self.media.identify(path))
     }
 
     /// Returns the names in a directory, sorted, with what each stands for and how long it is, in one pass.

@@ -24,6 +24,16 @@ pub struct File {
     pub(crate) content: Arc<dyn Content>,
 }
 
+/// Which file something is, and how long it is. The log's writer notices by it that another program has replaced
+/// or cut a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The numbers of its file system and of the file. No other file has them while this one is open.
+    pub inode: (u64, u64),
+    /// Its length in bytes.
+    pub len: u64,
+}
+
 impl File {
     /// The size of a block that [`File::rewrite_at`] and [`File::write_blocks`] write past the page cache.
     /// This is the largest block of the usual file systems.
@@ -211,6 +221,29 @@ impl File {
     /// Returns true if the file has another name too, like copies by hard links. Writing to it changes them.
     pub fn has_other_names(&self) -> io::Result<bool> {
         Ok(self.names()? > 1)
+    }
+
+    /// Returns which file this is, to be compared with [`Disk::identify`](crate::Disk::identify).
+    pub fn identify(&self) -> io::Result<Identity> {
+        self.content.identify().map_err(|cause| self.failed("identify", cause))
+    }
+
+    /// Shows to all processes that this one keeps the file up to date. That ends with [`File::leave`], with the
+    /// handle, or with the process. The file must be open for writing.
+    ///
+    /// This is a lock that others can ask for without taking it, so that asking keeps no owner out.
+    pub fn attend(&self) -> io::Result<()> {
+        self.content.attend().map_err(|cause| self.failed("attend", cause))
+    }
+
+    /// Ends [`File::attend`].
+    pub fn leave(&self) {
+        self.content.leave();
+    }
+
+    /// Returns true if another handle attends the file, in any process. Returns false if the system cannot tell.
+    pub fn is_attended(&self) -> bool {
+        self.content.is_attended()
     }
 
     fn names(&self) -> io::Result<u64> {

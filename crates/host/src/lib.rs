@@ -33,7 +33,7 @@
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
 pub use disk::{Disk, Entry, Kind, Space, Stat, if_there, is_of_stranger, is_unpublished, lacks_handles};
-pub use file::{File, Map};
+pub use file::{File, Identity, Map};
 pub use limits::{
     RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
     spare_handles, sync_all_tells_failures,

@@ -4,7 +4,7 @@
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fmt, io, process};
@@ -36,8 +36,9 @@ impl DirLock {
     /// lost then, or would damage what others write. This is cheap enough to be called before each
     /// acknowledgement.
     ///
-    /// Returns `true` if something may have happened to the file of [`DirLock::follow`]. The caller then
-    /// checks whether that file still has its name. If the lock file was deleted, it is created again.
+    /// Returns `true` if something may have happened to a file in the root, or in the directory of
+    /// [`DirLock::follow`]: it lost its name, or was closed after writing. The caller then checks its files.
+    /// Writes alone are not reported, because those of the owner look the same. If the lock file was deleted, it is created again.
     ///
     /// # Errors
     /// See [`Lost`]. The lock of [`Disk::lock`](crate::Disk::lock) checks nothing, and always returns `true`.
@@ -54,10 +55,10 @@ impl DirLock {
         self.tree.as_ref().map_or(Ok(()), RootLock::look_ahead)
     }
 
-    /// Sets the file about which [`DirLock::look`] reports, instead of the previous one.
-    pub fn follow(&self, file: &Path) {
+    /// Sets the directory about which [`DirLock::look`] reports, instead of the previous one.
+    pub fn follow(&self, dir: &Path) {
         if let Some(tree) = &self.tree {
-            tree.follow(file);
+            tree.follow(dir);
         }
     }
 }
@@ -123,7 +124,7 @@ const CHECK_EVERY_MS: u64 = 10;
 
 const EVENT_BYTES: usize = 4096;
 
-/// Stands for no followed file.
+/// Stands for no followed directory.
 const NOTHING: i32 = -1;
 
 /// The lock of a whole tree.
@@ -136,6 +137,8 @@ pub(crate) struct RootLock {
     /// `None` if the system has no watches left.
     events: Option<OwnedFd>,
     followed: AtomicI32,
+    /// The next look has to report that something may have happened, whatever the events say.
+    is_owed: AtomicBool,
     is_shared: bool,
     /// When the last check was, in milliseconds of the system's clock.
     checked_at: AtomicU64,
@@ -187,6 +190,7 @@ impl RootLock {
             file: Mutex::new(Signed { lock, seen: None }),
             events: watch(root, name).ok(),
             followed: AtomicI32::new(NOTHING),
+            is_owed: AtomicBool::new(false),
             is_shared,
             checked_at: AtomicU64::new(0),
         };
@@ -272,25 +276,35 @@ impl RootLock {
 
     /// See [`DirLock::look`](crate::DirLock::look).
     pub(crate) fn look(&self) -> Result<bool, Lost> {
+        let is_owed = self.is_owed.swap(false, Ordering::Relaxed);
         if self.has_events() || self.is_due() {
             self.check()?;
             return Ok(true);
         }
-        Ok(self.followed.load(Ordering::Relaxed) == NOTHING)
+        Ok(is_owed || self.followed.load(Ordering::Relaxed) == NOTHING)
     }
 
     /// See [`DirLock::look_ahead`](crate::DirLock::look_ahead).
     pub(crate) fn look_ahead(&self) -> Result<(), Lost> {
-        if self.is_due() { self.check() } else { Ok(()) }
+        if !self.is_due() {
+            return Ok(());
+        }
+        // The caller of `look` checks its files by time too, and this check takes its turn.
+        self.is_owed.store(true, Ordering::Relaxed);
+        self.check()
     }
 
     /// See [`DirLock::follow`](crate::DirLock::follow).
     pub(crate) fn follow(&self, path: &Path) {
         let Some(events) = &self.events else { return };
-        let watched = inotify::add_watch(events, self.root.join(path), FILE_EVENTS).unwrap_or(NOTHING);
+        let watched = inotify::add_watch(events, &self.root, DIR_EVENTS)
+            .and_then(|_| inotify::add_watch(events, self.root.join(path), DIR_EVENTS))
+            .unwrap_or(NOTHING);
+        // What happened before the watch began is not among its events.
+        self.is_owed.store(true, Ordering::Relaxed);
         let before = self.followed.swap(watched, Ordering::Relaxed);
         if before != NOTHING && before != watched {
-            // If the file was removed, its watch is already gone.
+            // If the directory was removed, its watch is already gone.
             inotify::remove_watch(events, before).unwrap_or_default();
         }
     }
@@ -300,6 +314,12 @@ const FILE_EVENTS: WatchFlags = WatchFlags::ATTRIB
     .union(WatchFlags::MOVE_SELF)
     .union(WatchFlags::DELETE_SELF)
     .union(WatchFlags::DONT_FOLLOW);
+
+const DIR_EVENTS: WatchFlags = WatchFlags::CLOSE_WRITE
+    .union(WatchFlags::DELETE)
+    .union(WatchFlags::MOVE)
+    .union(WatchFlags::MOVE_SELF)
+    .union(WatchFlags::DELETE_SELF);
 
 /// Watches the file, the directory, and those above it.
 fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {

@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 use crate::blocks::Blocks;
 use crate::disk::{Entry, Open, Space, Stat};
+use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
 use crate::real::Mapped;
 use crate::watch::Events;
@@ -19,6 +20,8 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>>;
     fn stat(&self, path: &Path) -> io::Result<Stat>;
+    /// Returns the file that has this name, without using a file handle.
+    fn identify(&self, path: &Path) -> io::Result<Identity>;
     /// Lists a directory, with the result of [`Media::stat`] for each name.
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>>;
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>>;
@@ -63,6 +66,10 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn evict(&self) -> io::Result<()>;
     /// Returns how many names the file has.
     fn names(&self) -> io::Result<u64>;
+    fn identify(&self) -> io::Result<Identity>;
+    fn attend(&self) -> io::Result<()>;
+    fn leave(&self);
+    fn is_attended(&self) -> bool;
     /// Returns the descriptor, unless the file is simulated.
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None

@@ -52,7 +52,8 @@ impl<'a> Batch<'a> {
         Batch { level: Some(level), ..self }
     }
 
-    /// Appends only if this is the log's last record; `None`: only if the log has no records.
+    /// Appends only if this is the log's last record, even if a trim has removed it; `None`: only if the log has no
+    /// records.
     #[must_use]
     pub fn expect_last(self, last: Option<TransId>) -> Batch<'a> {
         Batch { expect_last: Some(last.map_or(0, TransId::get)), ..self }
@@ -117,6 +118,9 @@ pub struct Ack {
 /// If the disk is full, the append fails, and the next one gets its id. A producer whose records must not skip one
 /// names the record before each by [`Batch::expect_last`](crate::Batch::expect_last).
 ///
+/// A failure that no ticket has returned is returned by the next [`Log::sync`](crate::Log::sync) or
+/// [`Log::close`](crate::Log::close).
+///
 /// With the feature `async` a ticket is also a future, for any runtime.
 ///
 /// ```
@@ -132,7 +136,7 @@ pub struct Ack {
 /// # Ok::<(), rtrans::Error>(())
 /// ```
 #[derive(Debug)]
-#[must_use = "only the ticket reports whether the append failed"]
+#[must_use = "only the ticket reports whether this append failed"]
 pub struct Ticket {
     queued: Queued,
     commit: Arc<Commit>,
@@ -158,7 +162,7 @@ impl Ticket {
     /// # Errors
     /// As of [`Log::append`](crate::Log::append): [`Error::DiskFull`], [`Error::Poisoned`].
     pub fn wait(&self) -> Result<Appended, Error> {
-        Ok(self.queued.appended(self.commit.wait_for(&self.queued)?))
+        Ok(self.queued.appended(self.commit.claim(&self.queued)?))
     }
 }
 

@@ -134,10 +134,11 @@ pub enum Error {
         /// The last record.
         last: Option<TransId>,
     },
-    /// The log was moved or removed while it was open, or another one has taken its place.
-    #[error("{path} is not the directory any more that the log was opened in: open it again")]
+    /// The log was moved or removed while it was open, or another one has taken its place. A writer also gets
+    /// this if another program has cut, overwritten, moved or removed a file that new records need.
+    #[error("{path} was moved, removed, replaced or cut while the log was open: open the log again")]
     Replaced {
-        /// The directory in which it was opened.
+        /// The directory in which the log was opened, or that file.
         path: PathBuf,
     },
     /// The log follows the log of another machine, which has taken over, and accepts no appends. See
@@ -221,7 +222,12 @@ impl Error {
 
     /// Returns true if this writer must not write any more, for any caller.
     pub(crate) fn ends_writing(&self) -> bool {
-        matches!(self, Error::Poisoned(_) | Error::Replaced { .. } | Error::Locked { .. })
+        matches!(self, Error::Poisoned(_)) || self.is_loss_of_log()
+    }
+
+    /// Returns true if the files may belong to somebody else by now, so that even `tail` must not be written.
+    pub(crate) fn is_loss_of_log(&self) -> bool {
+        matches!(self, Error::Replaced { .. } | Error::Locked { .. })
     }
 
     /// Returns true if a failed append has left the log unchanged, so that the log can continue.

@@ -5,8 +5,8 @@
 //! 1. *Open*: callers add their records to the queue, and wait.
 //! 2. *Gathering*: a caller that finds no leader becomes the leader. It waits for a part of the time of a sync, until as
 //!    many callers have come as last time.
-//! 3. *Under way*: the leader takes the records and the store out of the queue, writes and syncs. Other callers fill
-//!    the next round meanwhile.
+//! 3. *Under way*: the leader takes the records and the store out of the queue, writes and syncs. Only then do
+//!    readers get the records. Other callers fill the next round meanwhile.
 //! 4. *Ended*: the leader returns the store, and wakes everybody who waits for the round. It also wakes one of those who
 //!    wait for the next round, to lead that. If only tickets wait, the log's own thread leads.
 //!
@@ -15,6 +15,7 @@
 
 mod queue;
 mod round;
+mod unclaimed;
 
 use std::sync::{Arc, PoisonError};
 
@@ -33,6 +34,7 @@ use crate::store::Store;
 use crate::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 use crate::tail_page::{Tail, TailPage};
+use crate::witness::Scrutiny;
 
 /// Buffers that are kept to be filled again.
 const BUFFERS_MAX: usize = 32;
@@ -53,7 +55,7 @@ pub(crate) struct Commit {
     gathered: Condvar,
     /// No round is under way, and a caller wants the store for itself.
     idle: Condvar,
-    /// Some records were put in and not written yet. Readers have them written first.
+    /// Some records of tickets are not readable yet. Readers have them committed first.
     is_pending: AtomicBool,
     pub(crate) options: Options,
     pub(crate) clock: Clock,
@@ -103,7 +105,7 @@ impl Commit {
     pub(crate) fn put(&self, entry: Entry<'_>) -> Result<Queued, Error> {
         let mut queue = self.admit(&entry)?;
         let queued = queue.push(&entry, &self.options);
-        queue.has_tickets = true;
+        queue.tickets_need = queue.tickets_need.max(queued.needed);
         // It is set and cleared under the lock.
         if !self.is_pending.load(Ordering::Relaxed) {
             self.is_pending.store(true, Ordering::Release);
@@ -134,6 +136,29 @@ impl Commit {
             return queued.round.wait().of(queued.needed);
         }
         self.wait_in(queue, queued)
+    }
+
+    /// Waits for the round of a ticket. Its caller learns of a failure here, so no later sync has to report it.
+    pub(crate) fn claim(&self, queued: &Queued) -> Result<Level, Error> {
+        self.wait_for(queued).inspect_err(|_| {
+            if let Some(number) = queued.round.outcome.get().and_then(|outcome| outcome.claim) {
+                self.queue().unclaimed.claim(number);
+            }
+        })
+    }
+
+    /// Makes everything durable that was put in so far, and returns the last record of it. A failure that no ticket
+    /// has claimed is returned instead, once.
+    pub(crate) fn sync(&self) -> Result<Option<TransId>, Error> {
+        let synced = self.put_and_wait(Entry { level: Level::Disk, ..Entry::default() });
+        let all_written = self.expect_claimed();
+        let (queued, _) = synced?;
+        all_written.map(|()| TransId::new(queued.next.saturating_sub(1)))
+    }
+
+    /// Returns a failure that no ticket has claimed, once.
+    pub(crate) fn expect_claimed(&self) -> Result<(), Error> {
+        self.queue().unclaimed.take().map_or(Ok(()), Err)
     }
 
     /// Leads the open round if it has no leader.
@@ -200,14 +225,14 @@ impl Commit {
             (None, Some(mut store)) => {
                 drop(queue);
                 let before = store.next();
-                let done = work(&mut store);
+                let done = self.expect_intact(&store, Level::Os).and_then(|()| work(&mut store));
                 has_moved = store.next() != before;
                 let jobs = store.take_jobs();
                 // The tail shows this work before any later write.
-                drop(self.tail.write(&store.tail()));
+                self.write_tail(&store.tail(), done.as_ref().err());
                 self.jobs.put(jobs);
                 queue = self.queue();
-                queue.epoch = store.state().epoch;
+                (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
                 queue.store = Some(store);
                 done
             }
@@ -267,6 +292,7 @@ impl Commit {
         if let Some(commit_thread) = commit_thread {
             commit_thread.unpark();
         }
+        self.tail.leave();
         self.jobs.stop();
         self.moved.end();
     }
@@ -285,11 +311,6 @@ impl Commit {
     /// Returns why the log accepts nothing any more; `None` while it does.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.queue().failure.clone()
-    }
-
-    /// Returns the last record that was put in, written or not.
-    pub(crate) fn last(&self) -> Option<TransId> {
-        TransId::new(self.queue().open.next().saturating_sub(1))
     }
 
     /// Waits until no round is under way, before the next one begins. The caller counts itself out again.
@@ -340,10 +361,7 @@ impl Commit {
             return Err(Error::Fenced { epoch: queue.epoch });
         }
         if let Some(expected) = entry.expect_last {
-            let found = queue.open.next().saturating_sub(1);
-            if expected != found {
-                return Err(Error::Conflict { expected: TransId::new(expected), found: TransId::new(found) });
-            }
+            queue.expect_last(expected)?;
         }
         Ok(queue)
     }
@@ -364,7 +382,7 @@ impl Commit {
             self.idle.notify_one();
             return;
         }
-        let commit_thread = queue.commit_thread.as_ref().filter(|_| queue.has_tickets);
+        let commit_thread = queue.commit_thread.as_ref().filter(|_| queue.has_tickets());
         let leader = queue.waiters.first().or(commit_thread).cloned();
         drop(queue);
         if let Some(leader) = leader {
@@ -377,9 +395,11 @@ impl Commit {
     fn round(&self, mut queue: MutexGuard<'_, Queue>) {
         queue = self.gather(queue);
         let Some(mut store) = queue.store.take() else { return };
+        let tickets_need = queue.tickets_need;
         let (outgoing, round, level, waiters) = queue.take();
-        let mut error = queue.failure.clone();
+        let failure = queue.failure.clone();
         drop(queue);
+        let mut error = failure.or_else(|| self.expect_intact(&store, level).err());
         let mut synced = None;
         let before = store.next();
         for mut batch in outgoing {
@@ -388,11 +408,6 @@ impl Commit {
             }
             self.give_back(batch, error.is_none());
         }
-        if self.is_pending.load(Ordering::Acquire) {
-            // Cleared only when the records can be read: the callers that put them in look for them.
-            let queue = self.queue();
-            self.is_pending.store(!queue.is_empty(), Ordering::Release);
-        }
         let is_clean = error.as_ref().is_none_or(Error::is_harmless);
         if level == Level::Disk && is_clean {
             let began = self.clock.monotonic();
@@ -400,11 +415,13 @@ impl Commit {
             let took = self.clock.monotonic().saturating_sub(began);
             self.syncs.note(took);
             synced = Some(took);
+        } else if is_clean {
+            store.publish();
         }
         let upto = if error.as_ref().is_none_or(Error::is_harmless) { store.next() } else { 0 };
         let has_moved = store.next() != before;
         // After the sync, so that the tail never promises too much.
-        drop(self.tail.write(&store.tail()));
+        self.write_tail(&store.tail_after_round(), error.as_ref());
         // Before the store is returned: a caller that closes the log waits for the store, and then ends the jobs.
         self.jobs.put(store.take_jobs());
         let error = error.map(Error::poison);
@@ -412,21 +429,16 @@ impl Commit {
         queue.metrics.sync_waiters += synced.map_or(0, |_| waiters.len() as u64);
         queue.delay.note(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
         queue.store = Some(store);
-        let mut later = None;
-        if let Some(error) = &error {
-            if error.ends_writing() {
-                queue.failure.get_or_insert_with(|| error.clone());
-            }
-            // The next round has ids that follow records which do not exist now, so it fails too.
-            let (batches, round, _, waiters) = queue.take();
-            queue.bytes = 0;
-            drop(batches);
-            later = Some((round, waiters));
-        }
+        let later = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
         queue.renumber();
+        if self.is_pending.load(Ordering::Relaxed) {
+            // Cleared only when the records can be read: the callers that put them in look for them.
+            self.is_pending.store(!queue.is_empty(), Ordering::Release);
+        }
         drop(queue);
-        let outcome = Outcome { level, upto, error, ended_at: self.clock.monotonic() };
-        if let Some((round, waiters)) = later {
+        let claim = later.as_ref().and_then(|(_, _, claim)| *claim);
+        let outcome = Outcome { level, upto, error, claim, ended_at: self.clock.monotonic() };
+        if let Some((round, waiters, _)) = later {
             round.end(Outcome { upto: 0, ..outcome.clone() }, &waiters);
         }
         round.end(outcome, &waiters);
@@ -434,6 +446,23 @@ impl Commit {
             self.moved.notify_all();
         }
         self.wake_room_waiters();
+    }
+
+    /// Checks before a commit that readers will find its records.
+    fn expect_intact(&self, store: &Store, level: Level) -> Result<(), Error> {
+        match store.expect_intact(level)? {
+            Scrutiny::Length => Ok(()),
+            Scrutiny::Whole => self.tail.expect_intact(&store.tail()),
+        }
+    }
+
+    /// Writes `tail` after a commit, unless the file may belong to another log by now.
+    fn write_tail(&self, tail: &Tail, error: Option<&Error>) {
+        if error.is_some_and(Error::is_loss_of_log) {
+            self.tail.leave();
+        } else {
+            drop(self.tail.write(tail));
+        }
     }
 
     /// Waits a little, until as many callers have come as in the last round.
@@ -475,7 +504,7 @@ impl Commit {
             if queue.is_closed {
                 return;
             }
-            if queue.has_tickets && queue.is_free() {
+            if queue.has_tickets() && queue.is_free() {
                 self.lead(queue);
                 continue;
             }

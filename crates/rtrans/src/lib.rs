@@ -36,6 +36,7 @@ mod format1;
 mod format2;
 mod frame;
 mod group_commit;
+mod horizon;
 mod ids;
 mod log;
 mod maintenance;
@@ -52,6 +53,7 @@ mod sync;
 mod tail_page;
 mod timelines;
 mod unshare;
+mod witness;
 
 pub use host::Scheduling;
 

@@ -201,7 +201,7 @@ impl Log {
         Ok(Ticket::new(self.put(batch, Commit::put)?, &self.inner.commit))
     }
 
-    /// Appends a record if `last` is the last record of the log.
+    /// Appends a record if `last` is the last record of the log, see [`Batch::expect_last`].
     ///
     /// # Errors
     /// [`Error::Conflict`] if it is not, and as of [`Log::append`].
@@ -210,14 +210,14 @@ impl Log {
         appended.first.ok_or(Error::Closed)
     }
 
-    /// Makes all records durable that were appended before, at any level; returns the last one.
+    /// Makes all records durable that were appended before, at any level. Returns the last one, even if a trim has
+    /// removed it.
     ///
     /// # Errors
-    /// As of [`Log::append`].
+    /// As of [`Log::append`]. Also, once, the failure of an earlier append that no [`Ticket`] has returned: its records
+    /// are missing, and all others are durable.
     pub fn sync(&self) -> Result<Option<TransId>, Error> {
-        let last = self.inner.commit.last();
-        self.inner.commit.flush(Level::Disk)?;
-        Ok(last)
+        self.inner.commit.sync()
     }
 
     /// Returns the reader, which can be cloned and used after the log is closed.
@@ -349,7 +349,8 @@ impl Log {
     /// Dropping the last clone does the same, but reports no error.
     ///
     /// # Errors
-    /// As of [`Log::append`], for records that could not be written.
+    /// As of [`Log::append`], for records that could not be written, now or by a [`Ticket`] that has not returned
+    /// its failure.
     pub fn close(self) -> Result<(), Error> {
         self.inner.close()
     }
@@ -430,7 +431,7 @@ impl Inner {
             // A thread that panicked has done no harm that is not found at the next start.
             drop(thread.join());
         }
-        flushed
+        flushed.and(self.commit.expect_claimed())
     }
 }
 

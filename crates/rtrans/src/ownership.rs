@@ -6,49 +6,57 @@ use std::sync::{Arc, Weak};
 use host::{DirLock, Disk, LockError, Lost, if_there};
 
 use crate::error::Error;
+use crate::parameters::{METADATA, METADATA_BYTES};
+use crate::witness::{Scrutiny, replaced};
 
 /// The lock of a log's directory. It ends with the log, even if there are still readers. After that, every check
 /// succeeds.
 #[derive(Clone, Debug)]
 pub(crate) struct Ownership {
     lock: Weak<DirLock>,
-    path: PathBuf,
+    disk: Disk,
 }
 
 impl Ownership {
     pub(crate) fn new(disk: &Disk, lock: &Arc<DirLock>) -> Ownership {
-        Ownership { lock: Arc::downgrade(lock), path: disk.root().to_owned() }
+        Ownership { lock: Arc::downgrade(lock), disk: disk.clone() }
     }
 
-    /// Checks the log before an acknowledgement. Returns true if the file that is being written may have lost
-    /// its name.
+    /// Checks the log before a commit writes, which could damage the data of another writer. Returns how closely
+    /// the caller has to check the files that it writes.
     ///
     /// # Errors
-    /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be acknowledged any more.
-    pub(crate) fn expect(&self) -> Result<bool, Error> {
-        self.check(DirLock::look).map(|is_to_look| is_to_look.unwrap_or(true))
+    /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be written or acknowledged any more.
+    pub(crate) fn expect(&self) -> Result<Scrutiny, Error> {
+        if self.check(DirLock::look)? == Some(false) {
+            return Ok(Scrutiny::Length);
+        }
+        // No record can be read without the parameters.
+        let path = Path::new(METADATA);
+        let there = if_there(self.disk.identify(path))?.filter(|there| there.len >= METADATA_BYTES as u64);
+        there.map(|_| Scrutiny::Whole).ok_or_else(|| replaced(&self.disk, path))
     }
 
-    /// Checks the log before a write, which could damage the data of another writer.
+    /// Checks the log again after the write, if that has taken long, or if the mount may let other writers in.
     ///
     /// # Errors
     /// Those of [`Ownership::expect`].
-    pub(crate) fn expect_before_write(&self) -> Result<(), Error> {
+    pub(crate) fn expect_still(&self) -> Result<(), Error> {
         self.check(DirLock::look_ahead).map(drop)
     }
 
-    /// Sets the file that is written from now on.
-    pub(crate) fn follow(&self, file: &Path) {
+    /// Sets the directory whose files are written from now on.
+    pub(crate) fn follow(&self, dir: &Path) {
         if let Some(lock) = self.lock.upgrade() {
-            lock.follow(file);
+            lock.follow(dir);
         }
     }
 
     fn check<T>(&self, question: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<Option<T>, Error> {
         let Some(lock) = self.lock.upgrade() else { return Ok(None) };
         question(&lock).map(Some).map_err(|lost| match lost {
-            Lost::Moved => Error::Replaced { path: self.path.clone() },
-            Lost::Taken { pid } => Error::Locked { pid, path: self.path.clone() },
+            Lost::Moved => Error::Replaced { path: self.disk.root().to_owned() },
+            Lost::Taken { pid } => Error::Locked { pid, path: self.disk.root().to_owned() },
             Lost::Io(error) => Error::from(error).unclean(),
         })
     }

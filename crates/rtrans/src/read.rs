@@ -1,5 +1,6 @@
 //! Reading a log: by id, in order, as a follower, and as a consumer that remembers its position.
 
+pub(crate) mod beginnings;
 pub(crate) mod consumer;
 pub(crate) mod follow;
 mod history;

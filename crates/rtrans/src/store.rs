@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::format2::pool::{BackgroundJob, SegmentPool};
 use crate::frame::Outgoing;
 use crate::ids::TransId;
-use crate::options::Threads;
+use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
 use crate::read::positions::{self, ConsumerName};
@@ -20,6 +20,7 @@ use crate::read::record::{RUN_BYTES, Record, RecordBatch, Selected};
 use crate::recovery::{Clamped, Recovery};
 use crate::tail_page::Tail;
 use crate::timelines::PublishedTimelines;
+use crate::witness::Scrutiny;
 use crate::{format1, format2};
 
 /// The writing side. The leader of a group commit owns it.
@@ -38,6 +39,8 @@ pub(crate) struct Format1 {
     writer: format1::Writer,
     state: LogState,
     durable_next: u64,
+    /// The directory about which the lock reports.
+    followed: Option<u32>,
     /// Positions that were accepted and not written yet. The records before them may not be durable, so a
     /// position that was already in its file could be ahead of the log after a power cut.
     positions: BTreeMap<ConsumerName, (File, Position)>,
@@ -54,8 +57,23 @@ pub(crate) enum Segments {
 }
 
 impl Store {
-    /// Writes a batch to the system. After an error that [`is_harmless`](Error::is_harmless), the log is
-    /// unchanged.
+    /// Checks that the log still belongs to this writer, and that no other program has changed the files that new
+    /// records need. Returns how closely it has looked. At [`Level::Disk`] it may leave a part to the sync.
+    ///
+    /// This comes before the writes of a commit, so that they cannot damage a backup that was copied over the log.
+    /// A change during a commit is the same to its callers as one just after it.
+    pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
+        match self {
+            Store::Format1(one) => {
+                let scrutiny = one.ownership.expect()?;
+                one.writer.expect_intact(scrutiny).map(|()| scrutiny)
+            }
+            Store::Format2(writer) => writer.expect_intact(level),
+        }
+    }
+
+    /// Writes a batch to the system. Readers get its records after [`Store::sync`] or [`Store::publish`]. After an
+    /// error that [`is_harmless`](Error::is_harmless), the log is unchanged.
     pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
         if outgoing.first != self.next() {
             // A hole or a repeated id would stay in the log for ever.
@@ -69,14 +87,24 @@ impl Store {
         }
     }
 
-    /// Makes everything durable that was written. Errors are never harmless: after one, nothing since the
-    /// last sync counts as durable.
+    /// Makes everything durable that was written, and then readable. Errors are never harmless: after one,
+    /// nothing since the last sync counts as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         let synced = match self {
             Store::Format1(one) => one.sync(),
             Store::Format2(writer) => writer.sync(),
         };
-        synced.map_err(Error::unclean)
+        synced.map_err(Error::unclean)?;
+        self.publish();
+        Ok(())
+    }
+
+    /// Makes everything readable that was written. It must be as durable as its producers asked.
+    pub(crate) fn publish(&self) {
+        match self {
+            Store::Format1(one) => one.writer.publish(),
+            Store::Format2(writer) => writer.publish(),
+        }
     }
 
     /// Makes everything durable, and brings the files into their final form, because the log is being closed.
@@ -108,6 +136,12 @@ impl Store {
             Store::Format1(one) => one.tail(),
             Store::Format2(writer) => writer.tail(),
         }
+    }
+
+    /// Returns the tail after a round. Only one that has failed leaves records that are written and not readable.
+    pub(crate) fn tail_after_round(&self) -> Tail {
+        let tail = self.tail();
+        Tail { has_failed: tail.next < self.next(), ..tail }
     }
 
     pub(crate) fn take_jobs(&mut self) -> Vec<BackgroundJob> {
@@ -186,7 +220,9 @@ impl Format1 {
         ownership: Ownership,
     ) -> Result<OpenedStore, Error> {
         let attested = tail.map(|tail| tail.durable_seq);
-        let format1::Opened { writer, segments, mut recovery } = format1::open(disk, parameters, attested)?;
+        let format1::Opened { mut writer, segments, mut recovery } =
+            format1::open(disk, parameters, attested)?;
+        writer.open_last_files()?;
         let mut state = match format1::marks::read(disk) {
             Err(Error::Corrupt(corruption)) => {
                 recovery.damaged.push(corruption);
@@ -200,6 +236,7 @@ impl Format1 {
             disk: disk.clone(),
             ownership,
             durable_next: writer.next(),
+            followed: None,
             writer: if threads == Threads::Own { writer.with_thread() } else { writer },
             state,
             positions: BTreeMap::new(),
@@ -208,7 +245,6 @@ impl Format1 {
     }
 
     fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
-        self.ownership.expect_before_write()?;
         // This comes first, because there may be no disk space and no file handle, and nothing is in the log
         // yet.
         let mut files = Vec::new();
@@ -218,6 +254,10 @@ impl Format1 {
             }
         }
         self.writer.write(outgoing)?;
+        if let Some(dir) = self.writer.dir().filter(|dir| self.followed != Some(*dir)) {
+            self.ownership.follow(&format1::dir_path(dir));
+            self.followed = Some(dir);
+        }
         outgoing.controls.iter().for_each(|control| self.state.apply(control));
         // Only the last position of each consumer is written. The other slot of its file keeps the durable
         // one.
@@ -227,7 +267,7 @@ impl Format1 {
 
     fn sync(&mut self) -> Result<(), Error> {
         self.writer.sync()?;
-        self.ownership.expect()?;
+        self.ownership.expect_still()?;
         // Positions are written after the records, so that they are never ahead of the log.
         for (file, position) in std::mem::take(&mut self.positions).into_values() {
             positions::write_to(&file, position)?;
@@ -239,7 +279,7 @@ impl Format1 {
     fn tail(&self) -> Tail {
         Tail {
             log_id: 1,
-            next: self.writer.next(),
+            next: self.writer.segments.bounds().1,
             durable_next: self.durable_next,
             durable_seq: self.durable_next.saturating_sub(1),
             first: self.state.first,

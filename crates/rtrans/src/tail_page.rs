@@ -3,15 +3,19 @@
 //!
 //! It shows that the last batch was durable, which a data file cannot show about its own end. It is written
 //! after the sync in question, so it never claims too much. After a power cut it may be out of date.
+//!
+//! The writer attends the file for as long as it keeps it up to date, so that readers can rely on it.
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::{Disk, File, if_there};
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 use crate::error::Error;
 use crate::rewrite::rewrite;
+use crate::witness::replaced;
 
 /// The name of the file.
 pub(crate) const TAIL: &str = "tail";
@@ -19,12 +23,15 @@ pub(crate) const TAIL: &str = "tail";
 const MAGIC: &[u8; 8] = b"LOGHTAIL";
 const TAIL_BYTES: usize = 80;
 
+/// How often a reader reads the file while its writer runs. A read at the moment of a write may get a mixture.
+const READS_MAX: usize = 3;
+
 on_disk! {
     /// How far the writer has got.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct Tail {
         pub(crate) log_id: u64 at 8,
-        /// The id after the last written record.
+        /// The id after the last record that is as durable as its producer asked.
         pub(crate) next: u64 at 16,
         /// The id after the last durable record.
         pub(crate) durable_next: u64 at 24,
@@ -38,6 +45,38 @@ on_disk! {
         pub(crate) pid: u32 at 64,
         /// The writer has closed the log, and everything is durable.
         pub(crate) is_clean: bool at 68,
+        /// The writer has stopped after a failure, and the files may have records from `next` on that no sync can
+        /// make durable.
+        pub(crate) has_failed: bool at 72,
+    }
+}
+
+/// What a reader learns from the file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// `None` if the file is missing, incomplete or unreadable.
+    pub(crate) tail: Option<Tail>,
+    /// A running writer keeps the file up to date.
+    pub(crate) is_attended: bool,
+}
+
+impl Report {
+    pub(crate) fn read(disk: &Disk) -> Report {
+        let Ok(file) = disk.open_file(Path::new(TAIL)) else { return Report::default() };
+        // This is asked first. If the writer is gone, the content that is read afterwards is its last one.
+        let is_attended = file.is_attended();
+        let reads = if is_attended { READS_MAX } else { 1 };
+        Report { tail: (0..reads).find_map(|_| read_from(&file).ok()?), is_attended }
+    }
+
+    /// Returns the id after the last record that the writer has confirmed.
+    pub(crate) fn confirmed(&self) -> u64 {
+        self.tail.map_or(1, |tail| tail.next)
+    }
+
+    /// Returns true if no record after the confirmed ones may be read.
+    pub(crate) fn is_binding(&self) -> bool {
+        self.tail.is_some_and(|tail| self.is_attended || tail.has_failed)
     }
 }
 
@@ -58,7 +97,10 @@ pub(crate) fn read(disk: &Disk) -> Option<Tail> {
 
 /// Reads the file, and returns the errors of the system. Returns `None` if the file is missing or incomplete.
 pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
-    let Some(file) = if_there(disk.open_file(Path::new(TAIL)))? else { return Ok(None) };
+    if_there(disk.open_file(Path::new(TAIL)))?.map_or(Ok(None), |file| read_from(&file))
+}
+
+fn read_from(file: &File) -> io::Result<Option<Tail>> {
     let mut bytes = [0; TAIL_BYTES];
     let filled = file.read_up_to_at(&mut bytes, 0)?;
     Ok(Tail::decode(&bytes).filter(|_| filled == TAIL_BYTES))
@@ -67,24 +109,56 @@ pub(crate) fn try_read(disk: &Disk) -> io::Result<Option<Tail>> {
 /// The file, as the writer keeps it open.
 #[derive(Debug)]
 pub(crate) struct TailPage {
+    disk: Disk,
     file: File,
+    inode: (u64, u64),
+    /// The last write has succeeded. The file is attended only then. Only the owner of the store changes this.
+    is_current: AtomicBool,
 }
 
 impl TailPage {
     pub(crate) fn open(disk: &Disk) -> Result<TailPage, Error> {
         let path = Path::new(TAIL);
-        if let Some(file) = if_there(disk.edit_file(path))? {
-            return Ok(TailPage { file });
-        }
-        let file = disk.create_file(path)?;
-        file.overwrite_in_place();
-        Ok(TailPage { file })
+        let file = if let Some(file) = if_there(disk.edit_file(path))? {
+            file
+        } else {
+            let file = disk.create_file(path)?;
+            file.overwrite_in_place();
+            file
+        };
+        let inode = file.identify()?.inode;
+        Ok(TailPage { disk: disk.clone(), file, inode, is_current: AtomicBool::new(false) })
     }
 
-    /// Writes the file, which wakes readers in other processes. If this fails, they miss a wake-up and the
-    /// next start takes longer, but nothing else is lost.
+    /// Writes the file, which wakes readers in other processes. If this fails, they miss a wake-up and sync
+    /// records themselves, and the next start takes longer, but nothing else is lost.
     pub(crate) fn write(&self, tail: &Tail) -> io::Result<()> {
-        self.file.write_all_at(&tail.encode(), 0)
+        let written = self.file.write_all_at(&tail.encode(), 0);
+        if written.is_err() {
+            self.leave();
+        } else if !self.is_current.swap(true, Ordering::Relaxed) {
+            // If the system has no such locks, readers sync records themselves.
+            drop(self.file.attend());
+        }
+        written
+    }
+
+    /// Shows to readers that the file is no longer kept up to date.
+    pub(crate) fn leave(&self) {
+        self.is_current.store(false, Ordering::Relaxed);
+        self.file.leave();
+    }
+
+    /// Returns [`Error::Replaced`] if the file is not the one that was written last, with this content. Readers
+    /// would not learn of new records then. A backup that is copied over the log always changes this file.
+    pub(crate) fn expect_intact(&self, written: &Tail) -> Result<(), Error> {
+        let path = Path::new(TAIL);
+        let is_in_place = if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.inode);
+        let is_known = self.is_current.load(Ordering::Relaxed);
+        if is_in_place && (!is_known || read_from(&self.file)? == Some(*written)) {
+            return Ok(());
+        }
+        Err(replaced(&self.disk, path))
     }
 
     /// Writes the file durably when the log is opened. If a sync of an earlier writer has failed, a normal

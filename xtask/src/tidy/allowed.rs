@@ -133,6 +133,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
                  mapping of a file, which is unsafe in every crate: reads by system calls cost six times as much",
     },
     Allowed {
+        file: "crates/host/src/real/attendance.rs",
+        kinds: &[Unsafe],
+        reason: "the lock of an open file that others can ask for without taking it, which no crate here offers",
+    },
+    Allowed {
         file: "crates/host/src/sendfile.rs",
         kinds: &[Locks, Unsafe],
         reason: "the mapped files, by their addresses: a socket gets nothing else from the HTTP library",
@@ -353,7 +358,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/rtrans/src/format1/segments.rs",
         kinds: &[Locks],
-        reason: "where the log begins and ends, published by the writer without a lock",
+        reason: "where the log begins and ends, published by the writer without a lock; one refresh at a time beside it",
     },
     Allowed {
         file: "crates/rtrans/src/format2/walk.rs",
@@ -379,6 +384,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/rtrans/src/log.rs",
         kinds: &[Locks, Spawns],
         reason: "the two threads of a log, joined when it is closed",
+    },
+    Allowed {
+        file: "crates/rtrans/src/tail_page.rs",
+        kinds: &[Locks],
+        reason: "one flag that says whether the file is up to date, passed from each leader of a commit to the next",
     },
     Allowed {
         file: "crates/rtrans/src/metrics.rs",

@@ -18,10 +18,10 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
 use crate::blocks::{Blocks, into_block};
 use crate::disk::not_regular;
-use crate::file::File;
+use crate::file::{File, Identity};
 use crate::limits::spare_handles;
 use crate::media::Content;
-use crate::real::{file_system_of, is_remote};
+use crate::real::{attendance, file_system_of, identity, is_remote};
 
 /// File systems that are known to be faster without the page cache, and to keep it the same as the device.
 /// Those over a network or over another file system may not.
@@ -147,6 +147,22 @@ impl Content for RealFile {
 
     fn names(&self) -> io::Result<u64> {
         self.ask(StatxFlags::NLINK, |stat| stat.stx_nlink.into(), |stat| stat.st_nlink)
+    }
+
+    fn identify(&self) -> io::Result<Identity> {
+        identity::of_file(self.file.as_fd())
+    }
+
+    fn attend(&self) -> io::Result<()> {
+        attendance::attend(self.file.as_fd())
+    }
+
+    fn leave(&self) {
+        attendance::leave(self.file.as_fd());
+    }
+
+    fn is_attended(&self) -> bool {
+        attendance::is_attended(self.file.as_fd())
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {

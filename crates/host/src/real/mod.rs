@@ -2,7 +2,9 @@
 //! link on the way. New files belong to the directory's owner, even if root creates them, and also to its group
 //! if the directory is shared.
 
+mod attendance;
 mod file;
+mod identity;
 
 use std::error::Error;
 use std::ffi::{CStr, OsStr, OsString};
@@ -26,6 +28,7 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::process::geteuid;
 
 use crate::disk::{Entry, Kind, Open, Space, Stat, invalid, not_regular, split};
+use crate::file::Identity;
 use crate::lock::{DirLock, LockError, RealLock, RootLock};
 use crate::media::{Content, Media, Onto};
 use crate::real::file::{RealFile, regular};
@@ -222,6 +225,10 @@ impl Media for Real {
 
     fn file_system(&self) -> io::Result<&'static str> {
         file_system_of(self.beneath.root())
+    }
+
+    fn identify(&self, path: &Path) -> io::Result<Identity> {
+        identity::of_path(self.beneath.root(), path)
     }
 
     fn is_in_place(&self) -> io::Result<bool> {

@@ -55,6 +55,7 @@ impl State {
 
     fn end_program(&mut self) {
         self.locks.clear();
+        self.attendants.clear();
         self.faults.clear();
         self.generation += 1;
     }

@@ -11,13 +11,14 @@ use rustix::io::Errno;
 
 use crate::blocks::Blocks;
 use crate::disk::{Entry, Open, Space, Stat, invalid};
+use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
 use crate::media::{Content, Media, Onto};
 use crate::real::Mapped;
 use crate::sim::SimDisk;
 use crate::sim::content::PAGE_BYTES;
 use crate::sim::fault::Verdict;
-use crate::sim::names::FileId;
+use crate::sim::names::{FileId, Node};
 use crate::sim::state::{State, Sync};
 use crate::watch::Events;
 
@@ -62,6 +63,13 @@ impl SimMedia {
         done
     }
 
+    /// Answers a question that the system answers from its memory. It is no call of the disk, and has no faults.
+    fn ask<T>(&self, body: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+        let mut state = self.sim.state();
+        self.check(&state)?;
+        body(&mut state)
+    }
+
     fn check(&self, state: &State) -> io::Result<()> {
         if self.generation == state.generation {
             Ok(())
@@ -90,6 +98,13 @@ impl Media for SimMedia {
         })
     }
 
+    fn identify(&self, path: &Path) -> io::Result<Identity> {
+        self.ask(|state| match state.live.find(path) {
+            Ok(Node::File(id)) => identity_of(state, id),
+            _ => Err(Errno::NOENT.into()),
+        })
+    }
+
     fn measure(&self, path: &Path) -> io::Result<Vec<(OsString, Stat)>> {
         self.call(format_args!("measure {}", path.display()), |state| {
             state.reach(path)?;
@@ -99,16 +114,16 @@ impl Media for SimMedia {
     }
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn Content>> {
-        let id = self.call(format_args!("open {how:?} {}", path.display()), |state| {
+        let (id, number) = self.call(format_args!("open {how:?} {}", path.display()), |state| {
             if how == Open::Read {
                 state.reach(path)?;
             }
             let id = state.open(path, how)?;
             let file = state.file(id)?;
             file.handles += 1;
-            Ok(id)
+            Ok((id, state.faults.calls))
         })?;
-        Ok(Arc::new(SimFile { media: self.clone(), id, is_writable: how != Open::Read }))
+        Ok(Arc::new(SimFile { media: self.clone(), id, number, is_writable: how != Open::Read }))
     }
 
     fn rename(&self, from: &Path, to: &Path, onto: Onto) -> io::Result<()> {
@@ -181,10 +196,16 @@ impl Media for SimMedia {
     }
 }
 
+fn identity_of(state: &mut State, id: FileId) -> io::Result<Identity> {
+    Ok(Identity { inode: (0, id.0), len: state.file(id)?.live.len() })
+}
+
 #[derive(Debug)]
 struct SimFile {
     media: SimMedia,
     id: FileId,
+    /// The call that opened it, which tells it from other handles of the file.
+    number: u64,
     is_writable: bool,
 }
 
@@ -298,6 +319,31 @@ impl Content for SimFile {
         Ok(self.media.sim.state().file(self.id)?.is_named.into())
     }
 
+    fn identify(&self) -> io::Result<Identity> {
+        self.media.ask(|state| identity_of(state, self.id))
+    }
+
+    fn attend(&self) -> io::Result<()> {
+        self.media.ask(|state| {
+            if !self.is_writable {
+                return Err(Errno::BADF.into());
+            }
+            let attendant = *state.attendants.entry(self.id).or_insert(self.number);
+            if attendant == self.number { Ok(()) } else { Err(Errno::AGAIN.into()) }
+        })
+    }
+
+    fn leave(&self) {
+        let mut state = self.media.sim.state();
+        if self.media.check(&state).is_ok() && state.attendants.get(&self.id) == Some(&self.number) {
+            state.attendants.remove(&self.id);
+        }
+    }
+
+    fn is_attended(&self) -> bool {
+        self.media.sim.state().attendants.get(&self.id).is_some_and(|attendant| *attendant != self.number)
+    }
+
     fn map(&self, _len: u64) -> io::Result<Option<Mapped>> {
         Ok(None)
     }
@@ -305,6 +351,7 @@ impl Content for SimFile {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
+        self.leave();
         let mut state = self.media.sim.state();
         if self.media.check(&state).is_ok() {
             state.close(self.id);

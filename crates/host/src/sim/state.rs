@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) files: BTreeMap<FileId, FileState>,
     /// The lock files that are held.
     pub(super) locks: BTreeSet<FileId>,
+    /// The files that are attended, each with the number of the handle that attends it.
+    pub(super) attendants: BTreeMap<FileId, u64>,
     /// The number of the last file or directory that was created. The root has number 0.
     last_id: u64,
     /// Directories up to this number are on a lower layer of an overlay, and cannot be moved.

@@ -43,6 +43,8 @@ on_both_disks! {
     a_rename_never_replaces
     a_file_that_is_claimed_never_replaces
     a_file_that_was_removed_is_not_called_durable
+    a_name_and_a_handle_agree_until_the_file_is_replaced_or_moved
+    a_file_is_attended_until_its_handle_leaves_or_ends
     a_directory_moves_with_its_content
     a_directory_does_not_move_below_itself
     two_directories_change_places_with_what_is_in_them
@@ -354,6 +356,33 @@ fn a_file_that_was_removed_is_not_called_durable(disk: &Disk) {
     disk.remove_file(path("other")).unwrap();
     file.sync().unwrap();
     assert_eq!(kind_of(file.sync_named()), Some(ErrorKind::NotFound));
+}
+
+fn a_name_and_a_handle_agree_until_the_file_is_replaced_or_moved(disk: &Disk) {
+    disk.create_dir(path("dir")).unwrap();
+    let file = put(disk, "dir/file", b"123");
+    let identity = file.identify().unwrap();
+    assert_eq!((disk.identify(path("dir/file")).unwrap(), identity.len), (identity, 3));
+    disk.publish_file(path("dir/file"), b"123").unwrap();
+    assert_ne!(disk.identify(path("dir/file")).unwrap(), identity);
+    disk.rename(path("dir"), path("moved")).unwrap();
+    for missing in ["dir/file", "moved", "moved/file/below"] {
+        assert_eq!(kind_of(disk.identify(path(missing))), Some(ErrorKind::NotFound), "{missing}");
+    }
+}
+
+fn a_file_is_attended_until_its_handle_leaves_or_ends(disk: &Disk) {
+    let file = put(disk, "file", b"1");
+    let is_attended = || disk.open_file(path("file")).unwrap().is_attended();
+    assert!(disk.open_file(path("file")).unwrap().attend().is_err() && !is_attended());
+    file.attend().unwrap();
+    assert!(disk.edit_file(path("file")).unwrap().attend().is_err());
+    assert!(is_attended() && is_attended(), "neither asking nor another handle ends it");
+    file.leave();
+    assert!(!is_attended());
+    file.attend().unwrap();
+    drop(file);
+    assert!(!is_attended());
 }
 
 fn a_directory_moves_with_its_content(disk: &Disk) {

@@ -4,7 +4,7 @@ use host::Disk;
 
 use super::doubtful::{Unreadable, at_least, find_unreadable, judge_unreadable};
 use super::files::{Files, last_used_slot, list_dirs, list_files};
-use super::geometry::FileKind;
+use super::geometry::{FileKind, dir_path};
 use super::recover::missing_dirs;
 use super::segments::SegmentSet;
 use crate::error::{Corruption, Error};
@@ -83,5 +83,6 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
         is_clean: true,
         ..Tail::default()
     };
-    Ok(Snapshot { files, tail })
+    let dirs = list_dirs(&segments.files)?.numbers.into_iter().take(1).map(dir_path).collect();
+    Ok(Snapshot { files, dirs, tail })
 }

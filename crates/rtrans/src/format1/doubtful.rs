@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use host::Disk;
 
-use super::files::Files;
+use super::files::{Files, list_dirs};
+use super::marks;
 use super::segments::SegmentSet;
 use super::stored::Form;
 use crate::error::{Corruption, Error};
+use crate::horizon::Horizon;
 use crate::parameters::Parameters;
 use crate::read::record::RecordBatch;
 use crate::tail_page;
@@ -40,10 +42,18 @@ impl SegmentSet {
         // This is read before the end is searched, because everything that it calls durable was written
         // before it.
         let attested = tail_page::read(disk).map(|tail| tail.durable_seq);
+        // So are the timelines, so that a refresh takes no earlier rollback for a new one. It also reports their damage.
+        let timelines = marks::read_whole(disk).unwrap_or_default().timelines;
         let mut segments = SegmentSet::as_found(disk, parameters)?;
+        segments.timelines.put(&timelines);
         if let Some(first) = first_torn(&segments, attested) {
             segments.end_before(first);
         }
+        let mut horizon = Horizon::default();
+        // The confirmed records can be read even if a sync fails. The first refresh reports the failure.
+        let (next, _) = segments.reach(&mut horizon, &list_dirs(&segments.files)?, segments.bounds().1);
+        segments.publish_next(next);
+        segments.horizon = Some(horizon.into());
         Ok(Arc::new(segments))
     }
 }

@@ -11,6 +11,7 @@ use super::geometry::{FileKind, Key, dir_path};
 use super::stored::Form;
 use crate::error::Error;
 use crate::sync::thread;
+use crate::witness::{Scrutiny, Witness};
 
 /// How many files may be written but not synced, if the process may open so many. At this number, the writer
 /// leaves all of them to be synced, and continues with others.
@@ -39,7 +40,7 @@ pub(crate) struct Handles {
 #[derive(Debug)]
 struct Handle {
     key: Key,
-    file: File,
+    witness: Witness,
     is_synced: bool,
     padding: Padding,
 }
@@ -50,14 +51,15 @@ impl Handle {
     fn pad(&mut self, len_max: u64) {
         if let Some(zeros) = self.padding.extend(len_max) {
             let bytes = vec![0; usize::try_from(zeros.end.saturating_sub(zeros.start)).unwrap_or(0)];
-            self.file.write_all_at(&bytes, zeros.start).unwrap_or_default();
+            self.witness.file.write_all_at(&bytes, zeros.start).unwrap_or_default();
         }
     }
 
     /// Cuts the zeros after the end of the file. If this fails or is not durable, they stay and do no harm.
     fn cut_padding(&mut self) {
         if let Some(len) = self.padding.cut() {
-            self.file.set_len(len).unwrap_or_default();
+            self.witness.note_cut(len);
+            self.witness.file.set_len(len).unwrap_or_default();
         }
     }
 }
@@ -81,6 +83,28 @@ impl Handles {
         self.unsynced_dirs.insert(dir);
     }
 
+    /// Opens a file before it is written, if it exists.
+    pub(crate) fn open_existing(&mut self, key: Key) -> Result<(), Error> {
+        let Some(file) = if_there(self.disk.edit_file(&key.path()))? else { return Ok(()) };
+        let end = file.len()?;
+        let mut witness = Witness::new(&key.path(), file)?;
+        witness.note_end(end)?;
+        self.open.push(Handle { key, witness, is_synced: true, padding: Padding::default() });
+        Ok(())
+    }
+
+    /// Returns [`Error::Replaced`] if another program has changed an open file. Without a reason for suspicion,
+    /// only the last file of each kind is checked.
+    pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
+        let count = if scrutiny == Scrutiny::Whole { KEPT_MAX } else { 1 };
+        for kind in [FileKind::Data, FileKind::Index] {
+            for handle in self.open.iter().rev().filter(|handle| handle.key.kind == kind).take(count) {
+                handle.witness.expect_intact(&self.disk, scrutiny)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes to a file, and creates it if it is missing.
     pub(crate) fn write(&mut self, key: Key, bytes: &[u8], offset: u64) -> Result<(), Error> {
         let index = match self.open.iter().rposition(|handle| handle.key == key) {
@@ -89,7 +113,8 @@ impl Handles {
         };
         let handle = self.open.get_mut(index).ok_or_else(|| io::Error::other("no such handle"))?;
         handle.is_synced = false;
-        handle.file.write_all_at(bytes, offset)?;
+        handle.witness.file.write_all_at(bytes, offset)?;
+        handle.witness.note_write(bytes, offset);
         handle.padding.note(offset, bytes.len());
         Ok(())
     }
@@ -101,11 +126,15 @@ impl Handles {
         self.pending_sync.finish().map_err(Error::unclean)?;
         let closed = self.open.len().saturating_sub(KEPT_MAX);
         let (left, kept) = self.open.split_at_mut(closed);
-        left.iter_mut().for_each(Handle::cut_padding);
+        for handle in left {
+            // No later commit checks it.
+            handle.witness.expect_intact(&self.disk, Scrutiny::Whole).map_err(Error::unclean)?;
+            handle.cut_padding();
+        }
         for handle in kept.iter_mut().filter(|handle| !handle.is_synced) {
             handle.pad(self.form.len_max(handle.key));
         }
-        self.take_unsynced().sync().map_err(Error::unclean)?;
+        self.take_unsynced().sync(File::sync).map_err(Error::unclean)?;
         self.open.drain(..closed);
         for handle in &mut self.open {
             handle.is_synced = true;
@@ -118,9 +147,12 @@ impl Handles {
         self.open.iter_mut().for_each(Handle::cut_padding);
     }
 
-    /// Forgets how far the files were written, because they were cut.
-    pub(crate) fn forget_padding(&mut self) {
-        self.open.iter_mut().for_each(|handle| handle.padding = Padding::default());
+    /// Forgets how far the files were written, because the writer cuts them.
+    pub(crate) fn forget_ends(&mut self) {
+        for handle in &mut self.open {
+            handle.padding = Padding::default();
+            handle.witness.note_cut(0);
+        }
     }
 
     /// Continues with other files. Those that were left earlier are made durable now. Those that are open now
@@ -138,7 +170,7 @@ impl Handles {
         }
         let thread = self.has_thread.then(|| {
             let unsynced = Arc::clone(&unsynced);
-            thread::Builder::new().name("rtrans-sync".to_owned()).spawn(move || unsynced.sync())
+            thread::Builder::new().name("rtrans-sync".to_owned()).spawn(move || unsynced.sync_later())
         });
         self.pending_sync = match thread {
             Some(Ok(thread)) => PendingSync::Syncing(thread),
@@ -159,7 +191,7 @@ impl Handles {
         let unsynced = self.open.iter().filter(|handle| !handle.is_synced);
         Unsynced {
             disk: self.disk.clone(),
-            files: unsynced.map(|handle| (handle.key, handle.file.clone())).collect(),
+            files: unsynced.map(|handle| (handle.key, handle.witness.file.clone())).collect(),
             dirs: std::mem::take(&mut self.unsynced_dirs),
         }
     }
@@ -175,7 +207,8 @@ impl Handles {
             self.unsynced_dirs.insert(key.dir);
             self.disk.create_file(&path)?
         };
-        self.open.push(Handle { key, file, is_synced: false, padding: Padding::default() });
+        let witness = Witness::new(&path, file)?;
+        self.open.push(Handle { key, witness, is_synced: false, padding: Padding::default() });
         Ok(self.open.len().saturating_sub(1))
     }
 }
@@ -295,11 +328,17 @@ pub(crate) struct Unsynced {
 }
 
 impl Unsynced {
+    /// Syncs files that the writer no longer checks. A record without its index is lost, so it is enough to check
+    /// that the index files still have their names.
+    fn sync_later(&self) -> Result<(), Error> {
+        self.sync(File::sync_named)
+    }
+
     /// Makes all of this durable: first data, then index entries, then names.
     ///
     /// # Errors
     /// After any error it is not known what is durable, and the log must be opened again.
-    pub(crate) fn sync(&self) -> Result<(), Error> {
+    fn sync(&self, sync_index: fn(&File) -> io::Result<()>) -> Result<(), Error> {
         let is_data = |(key, _): &&(Key, File)| key.kind == FileKind::Data;
         let (data, index): (Vec<_>, Vec<_>) = self.files.iter().partition(is_data);
         // While the first file is being synced, the device already takes the others. This halves the time to
@@ -310,10 +349,8 @@ impl Unsynced {
         for (_, file) in data {
             file.sync()?;
         }
-        // A record without its index is lost, so it is enough to check that the index files still have their
-        // names.
         for (_, file) in index {
-            file.sync_named()?;
+            sync_index(file)?;
         }
         for dir in &self.dirs {
             self.disk.sync_dir(&dir_path(*dir))?;
@@ -340,7 +377,7 @@ impl PendingSync {
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         match std::mem::take(self) {
             PendingSync::Nothing => Ok(()),
-            PendingSync::Waiting(unsynced) => unsynced.sync(),
+            PendingSync::Waiting(unsynced) => unsynced.sync_later(),
             PendingSync::Syncing(thread) => thread.join().unwrap_or_else(|_| {
                 Err(io::Error::other("the thread that syncs full files has panicked").into())
             }),

@@ -4,7 +4,7 @@
 //! | Where | What |
 //! |---|---|
 //! | [`geometry`], [`stored`], [`files`] | where a record is and how it looks; the ends of a log, and who wrote it |
-//! | [`segments`] | the reading side |
+//! | [`segments`], [`unconfirmed`] | the reading side; records that may not be durable yet |
 //! | [`writer`], [`handles`] | the writing side |
 //! | [`recover`], [`doubtful`] | opening a log for writing; what a crash may have torn |
 //! | [`audit`] | checking a whole log |
@@ -18,6 +18,7 @@ pub(crate) mod marks;
 mod recover;
 mod segments;
 mod stored;
+mod unconfirmed;
 mod writer;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use crate::recovery::Recovery;
 
 pub(crate) use audit::{audit, entries, snapshot};
+pub(crate) use geometry::dir_path;
 pub(crate) use recover::open;
 pub(crate) use segments::SegmentSet;
 pub(crate) use writer::Writer;

@@ -1,11 +1,11 @@
 //! `SegmentSet`: the reading side of a log of format 1. It reads one record by its id with two reads, and
 //! also many consecutive records at once. The bounds of the log are two atomic numbers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Clock, Disk};
+use host::{Clock, Disk, locked};
 
 use super::files::{Dirs, Files, list_dirs};
 use super::geometry::{DATA_HEAD_BYTES, Slot, is_blank};
@@ -13,6 +13,7 @@ use super::marks;
 use super::stored::{Form, Located, Packing, UNASKED_BYTES_MAX, beyond_numbers, recognise};
 use crate::error::Error;
 use crate::frame::{FRAME_HEAD_BYTES, Unframed};
+use crate::horizon::Horizon;
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
 use crate::read::record::{Record, RecordBatch, Times};
@@ -39,6 +40,9 @@ pub(crate) struct SegmentSet {
     pub(crate) form: Form,
     /// The writer, if there is one, is in another process, so the files decide where the log begins and ends.
     is_foreign: bool,
+    /// Keeps readers in other processes from records that are not durable yet. A check has none, because it reads all
+    /// that is there. The lock is held for a whole refresh, so that an older result cannot replace a newer one.
+    pub(super) horizon: Option<Mutex<Horizon>>,
     /// Records before this one are trimmed.
     first: AtomicU64,
     /// The id after the last record. It is published after the record's bytes and its entry.
@@ -84,6 +88,7 @@ impl SegmentSet {
             files,
             form,
             is_foreign: false,
+            horizon: None,
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
             torn: None,
@@ -134,13 +139,27 @@ impl SegmentSet {
         if !self.is_foreign {
             return Ok(());
         }
+        let mut horizon = self.horizon.as_ref().map(locked);
         let (found, first, next) = self.find_bounds()?;
         let next = self.still_torn(next).unwrap_or(next);
         // The timelines are read after the end of the log, and published before the new end. So a reader
         // knows a timeline before it sees records of it.
-        self.timelines.put(&marks::read_whole(&self.files.disk)?.timelines);
+        let timelines = marks::read_whole(&self.files.disk)?.timelines;
+        if let Some(after) = timelines.rolled_back_to(self.timelines.current()).filter(|_| horizon.is_some())
+        {
+            // The records that have taken these ids may not be durable yet.
+            self.next.fetch_min(after.saturating_add(1), Ordering::AcqRel);
+        }
+        self.timelines.put(&timelines);
         let known = self.next.load(Ordering::Acquire);
         let next = if next > known { self.visible(known, next) } else { next };
+        let (next, synced) = match &mut horizon {
+            Some(horizon) if next > known => {
+                let (reached, synced) = self.reach(horizon, &found, next);
+                (reached.max(known), synced)
+            }
+            _ => (next, Ok(())),
+        };
         self.first.fetch_max(first, Ordering::AcqRel);
         if let Some(dir) = found.numbers.first() {
             self.files.forget_before(*dir);
@@ -152,7 +171,7 @@ impl SegmentSet {
             // rollback.
             self.next.store(next, Ordering::Release);
         }
-        Ok(())
+        synced
     }
 
     /// Returns up to where the new records can be read. A mount with a cache may show entries before their

@@ -21,6 +21,7 @@ use crate::format1::stored::{Form, Packing, beyond_numbers};
 use crate::frame::{Frame, Outgoing};
 use crate::recovery::Torn;
 use crate::tail_page::{self, Tail, TailPage};
+use crate::witness::Scrutiny;
 
 /// The writer of a log of format 1.
 #[derive(Debug)]
@@ -67,9 +68,32 @@ impl Writer {
         self.cursor.next
     }
 
-    /// Writes records to the system, and makes them readable. They are durable after [`Writer::sync`].
+    /// Returns the directory that is being written, if there is one.
+    pub(crate) fn dir(&self) -> Option<u32> {
+        self.cursor.dir
+    }
+
+    /// Opens the files that the next record continues, so that a change to them is noticed before the first write.
+    pub(crate) fn open_last_files(&mut self) -> Result<(), Error> {
+        let Some(dir) = self.cursor.dir else { return Ok(()) };
+        self.handles.open_existing(Key { dir, kind: FileKind::Data, file: self.cursor.free.file })?;
+        self.handles.open_existing(self.slot_of(self.cursor.next)?.key())
+    }
+
+    /// Returns [`Error::Replaced`] if another program has changed a file that is being written.
+    pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
+        self.handles.expect_intact(scrutiny)
+    }
+
+    /// Makes everything readable that was written.
+    pub(crate) fn publish(&self) {
+        self.segments.publish_next(self.cursor.next);
+    }
+
+    /// Writes records to the system. They are durable after [`Writer::sync`], and readable after
+    /// [`Writer::publish`].
     ///
-    /// A crash before that leaves any number of the first ones, because a batch is not atomic in this format.
+    /// A crash before the sync leaves any number of the first ones, because a batch is not atomic in this format.
     ///
     /// # Errors
     /// After an error, none of the records is in the log. After [`Error::DiskFull`] and [`Error::NoHandles`],
@@ -84,7 +108,6 @@ impl Writer {
             self.cut_to(before).map_err(Error::unclean)?;
             return Err(error);
         }
-        self.segments.publish_next(self.cursor.next);
         Ok(())
     }
 
@@ -263,7 +286,7 @@ impl Writer {
     /// Cuts the log at the cursor, and continues there.
     fn cut_to(&mut self, cursor: Cursor) -> Result<(), Error> {
         let found = list_dirs(&self.segments.files)?;
-        self.handles.forget_padding();
+        self.handles.forget_ends();
         self.segments.cut(&found.numbers, cursor.next, cursor.free)?;
         self.cursor = cursor;
         Ok(())

@@ -188,10 +188,10 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
         number: found.slots.last().map_or(0, |slot| slot.head.number),
         position: found.at.position,
         first: found.state.first,
-        pid: 0,
         is_clean: true,
+        ..Tail::default()
     };
-    Ok(Snapshot { files, tail })
+    Ok(Snapshot { files, dirs: Vec::new(), tail })
 }
 
 /// Returns the checksum of the parameters with which the data files were written, or `None` if no file has a

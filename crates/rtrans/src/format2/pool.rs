@@ -94,7 +94,7 @@ impl SegmentPool {
         stock.taken = stock.taken.max(number.saturating_add(1));
         drop(stock);
         let usual = self.parameters.max_size_data_file;
-        if let Some((_, file)) = spare.filter(|_| len <= usual) {
+        if let Some((_, file)) = spare.filter(|(_, file)| len <= usual && self.is_intact(number, file)) {
             return Ok(file);
         }
         let short = usual.min(SHORT_BYTES);
@@ -112,6 +112,14 @@ impl SegmentPool {
             return self.reuse(old, number);
         }
         made
+    }
+
+    /// Returns true if no other program has cut, replaced or removed a prepared file. It has no records yet, so
+    /// another one can take its place.
+    fn is_intact(&self, number: u64, file: &File) -> bool {
+        let there = self.disk.identify(&data_path(&self.parameters, number)).ok();
+        there.is_some_and(|there| there.len >= self.parameters.max_size_data_file)
+            && there == file.identify().ok()
     }
 
     /// Returns true if the next file is ready.

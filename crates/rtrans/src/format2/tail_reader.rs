@@ -12,9 +12,10 @@ use super::segment_head::SegmentHead;
 use super::segments::SegmentSet;
 use crate::control::{Control, LogState};
 use crate::error::Error;
+use crate::horizon::{Horizon, as_reader};
 use crate::options::Threads;
 use crate::parameters::Parameters;
-use crate::tail_page::{self, Tail};
+use crate::tail_page::{self, Report, Tail};
 use crate::timelines::Fork;
 
 /// How far a reader has read.
@@ -25,8 +26,11 @@ pub(crate) struct TailReader {
     /// The next batch, in that file.
     at: Cursor,
     pub(crate) state: LogState,
-    /// The last content of the file `tail`. As long as it stays the same, there is nothing new.
-    tail: Option<Tail>,
+    /// What the file `tail` said last. As long as that stays the same, there is nothing new.
+    report: Option<Report>,
+    /// A writer has failed, and records were read that the next one may not find.
+    is_in_doubt: bool,
+    horizon: Horizon,
 }
 
 impl TailReader {
@@ -36,30 +40,33 @@ impl TailReader {
             segment: None,
             at: Cursor::default(),
             state: LogState::default(),
-            tail: tail_page::read(disk),
+            report: None,
+            is_in_doubt: false,
+            horizon: Horizon::default(),
         };
+        let report = Report::read(disk);
         tail_reader.start_over()?;
+        // The confirmed records can be read even if this fails. The first refresh reports the failure.
+        drop(tail_reader.publish(report));
         Ok(tail_reader)
     }
 
     /// Reads what was written since the last call.
     pub(crate) fn refresh(&mut self) -> Result<(), Error> {
-        let tail = tail_page::read(&self.segments.disk);
-        if tail.is_some() && tail == self.tail {
+        let report = Report::read(&self.segments.disk);
+        if self.report == Some(report) {
             return Ok(());
         }
-        if self.read_batches(tail)? {
-            self.publish();
-        } else {
+        self.report = None;
+        if self.is_in_doubt || !self.read_batches(report)? {
             self.start_over()?;
         }
         // On a mount with a cache, `tail` may be visible before the data to which it refers. Opening the
         // files again may help; otherwise the next call finds the data.
-        if tail.is_some_and(|tail| tail.durable_next > self.at.next && self.is_of(&tail)) {
+        if report.tail.is_some_and(|tail| tail.durable_next > self.at.next && self.is_of(&tail)) {
             self.start_over()?;
         }
-        self.tail = tail.filter(|tail| tail.next <= self.at.next || !self.is_of(tail));
-        Ok(())
+        self.publish(report)
     }
 
     fn is_of(&self, tail: &Tail) -> bool {
@@ -68,14 +75,14 @@ impl TailReader {
 
     /// Reads the new batches of the last file and of the files after it. Returns false if the log has to be read
     /// from the beginning.
-    fn read_batches(&mut self, tail: Option<Tail>) -> Result<bool, Error> {
+    fn read_batches(&mut self, report: Report) -> Result<bool, Error> {
+        let Report { tail, is_attended } = report;
         let Some(mut segment) = self.segment.clone() else { return Ok(false) };
         loop {
             self.read_file(&segment)?;
-            // If the writer was last in this file and all of its records were read, no other file has to be
-            // checked.
+            // If the writer is in this file and all of its records were read, no other file has to be checked.
             let here = (segment.head.log_id, segment.head.number, self.at.next);
-            if tail.is_some_and(|tail| (tail.log_id, tail.number, tail.next) == here) {
+            if is_attended && tail.is_some_and(|tail| (tail.log_id, tail.number, tail.next) == here) {
                 return Ok(true);
             }
             let Some(head) = self.head_after(&segment)? else {
@@ -99,8 +106,7 @@ impl TailReader {
             if is_rolled_back {
                 first_batch.controls.iter().for_each(|control| self.state.apply(control));
                 self.begin_timeline();
-                // This comes before the files change, so that no reader continues past the end.
-                self.segments.publish(begin.next);
+                self.retreat();
             }
             self.segments.push(Arc::clone(&segment));
             self.segments.close_full();
@@ -138,26 +144,60 @@ impl TailReader {
         }
     }
 
-    /// Makes everything visible that was read.
-    fn publish(&self) {
-        self.segments.timelines.put(&self.state.timelines);
-        self.segments.publish(self.at.next);
-        self.segments.trim(self.state.first);
-        self.segments.drop_before(self.state.first);
+    /// Hides the records that were rolled back. This comes before the files change, so that no reader continues
+    /// past the end, or into the records that have taken their ids.
+    fn retreat(&self) {
+        let after = self.state.timelines.rolled_back_to(self.segments.timelines.current());
+        let kept = after.map_or(u64::MAX, |after| after.saturating_add(1));
+        self.segments.publish(self.segments.bounds().1.min(kept).min(self.at.next));
+    }
+
+    /// Makes those records readable that are as durable as their producers asked. The report is from before they
+    /// were read.
+    fn publish(&mut self, before: Report) -> Result<(), Error> {
+        // After a rollback, an earlier report confirms other records with the same ids.
+        let has_forked = self.state.timelines.current() != self.segments.timelines.current();
+        let mut report = if has_forked { Report::read(&self.segments.disk) } else { before };
+        report.tail = report.tail.filter(|tail| self.is_of(tail));
+        let (segments, found) = (&self.segments, self.at.next);
+        let durable_seq = report.tail.map_or(0, |tail| tail.durable_seq);
+        let reached = self.horizon.reach(report, found, |_| sync_after(segments, durable_seq));
+        let next = reached.clone().unwrap_or(report.confirmed()).max(segments.bounds().1).min(found);
+        segments.timelines.put(&self.state.timelines);
+        segments.publish(next);
+        segments.trim(self.state.first);
+        segments.drop_before(self.state.first);
+        self.is_in_doubt = next < found && report.tail.is_some_and(|tail| tail.has_failed);
+        reached?;
+        let is_all_read = |tail: Tail| tail.next <= found || !self.is_of(&tail);
+        self.report = before.tail.is_some_and(is_all_read).then_some(before);
+        Ok(())
     }
 
     /// Reads the log as if for the first time. Readers keep the files that they are using.
     fn start_over(&mut self) -> Result<(), Error> {
         let tail = tail_page::read(&self.segments.disk);
         let found = recover::find(&self.segments.disk, &self.segments.parameters, tail, Threads::None)?;
-        let before = self.at.next;
         self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
-        self.segments.replace(found.slots);
         (self.at, self.state) = (found.at, found.state);
-        if self.at.next < before {
+        if self.at.next < self.segments.bounds().1 {
             self.begin_timeline();
         }
-        self.publish();
+        self.retreat();
+        self.segments.replace(found.slots);
         Ok(())
     }
+}
+
+/// Syncs the files that may have batches after a durable one. Their names were durable before they were written.
+fn sync_after(segments: &SegmentSet, mut durable_seq: u64) -> Result<(), Error> {
+    for slot in segments.line().iter().rev() {
+        let path = data_path(&segments.parameters, slot.head.number);
+        as_reader(segments.disk.open_file(&path).and_then(|file| file.sync()))?;
+        durable_seq = durable_seq.max(slot.head.durable_seq);
+        if slot.head.first_seq <= durable_seq.saturating_add(1) {
+            break;
+        }
+    }
+    Ok(())
 }

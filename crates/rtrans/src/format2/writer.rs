@@ -1,6 +1,7 @@
 //! The writing side of format 2. Batches are added at the end of the last data file, and a sync makes them
 //! durable.
 
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use host::{Clock, Disk, File, spare_handles};
@@ -19,13 +20,14 @@ use crate::format2::segments::{SegmentSet, Slot, next_time};
 use crate::format2::walk::first_batch_at;
 use crate::frame::{BATCH_HEAD_BYTES, Outgoing};
 use crate::ids::unique_number;
-use crate::options::Threads;
+use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
 use crate::rewrite;
 use crate::store::{OpenedStore, Segments, Store, in_pieces};
 use crate::tail_page::Tail;
 use crate::timelines::Fork;
+use crate::witness::{Scrutiny, Witness};
 
 /// Space at the end of each file that only positions, marks and trims may use, so that they still work when
 /// the disk is full.
@@ -39,6 +41,9 @@ const TRIM_BYTES: u64 = 128;
 /// How many full files stay open until a sync is requested, if the process may open so many. At this number,
 /// they are synced without a request.
 const UNSYNCED_MAX: usize = 1024;
+
+/// How many of those files are checked before a commit, the last ones. All of them are checked before their sync.
+const CHECKED_MAX: usize = 8;
 
 /// How many syncs of one file make it worthwhile to fill the next one with zeros. A few large commits gain
 /// nothing by it.
@@ -61,7 +66,7 @@ pub(crate) struct Writer {
     /// The file that is being written, or `None` before the first record.
     active: Option<Active>,
     /// Earlier files with bytes that are not synced yet.
-    unsynced: Vec<File>,
+    unsynced: Vec<Witness>,
     /// The next batch, in the file that is being written.
     pub(crate) at: Cursor,
     /// The same when everything was last durable.
@@ -76,7 +81,7 @@ pub(crate) struct Writer {
 #[derive(Debug)]
 struct Active {
     segment: Arc<Segment>,
-    file: File,
+    witness: Witness,
     is_dirty: bool,
 }
 
@@ -105,7 +110,7 @@ pub(crate) fn open(
     let recovery = std::mem::take(&mut found.recovery);
     let active = reopen(disk, &found)?;
     if let Some(active) = &active {
-        ownership.follow(&active.segment.path);
+        ownership.follow(active.dir());
     }
     // Only the mark of the last trim counts. If records are missing before the first file and were not
     // trimmed, they are lost, and must be reported as lost.
@@ -158,7 +163,9 @@ fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
         }
     }
     file.sync()?;
-    Ok(Some(Active { segment: Arc::clone(segment), file, is_dirty: false }))
+    let mut witness = Witness::new(&segment.path, file)?;
+    witness.note_end(found.at.position)?;
+    Ok(Some(Active { segment: Arc::clone(segment), witness, is_dirty: false }))
 }
 
 /// Returns up to where a file is known to be on disk.
@@ -184,6 +191,12 @@ fn rewrite(file: &File, segment: &Segment, from: u64, to: u64) -> Result<(), Err
     Ok(())
 }
 
+impl Active {
+    fn dir(&self) -> &Path {
+        self.segment.path.parent().unwrap_or(Path::new(""))
+    }
+}
+
 impl Writer {
     /// Returns the work that can be done later. The caller passes it on to the thread that does it.
     pub(crate) fn take_jobs(&mut self) -> Vec<BackgroundJob> {
@@ -196,14 +209,14 @@ impl Writer {
     pub(crate) fn tail(&self) -> Tail {
         Tail {
             log_id: self.log_id,
-            next: self.at.next,
+            next: self.segments.bounds().1,
             durable_next: self.durable.next,
             durable_seq: self.durable_seq(),
             number: self.active.as_ref().map_or(0, |active| active.segment.head.number),
             position: self.durable.position,
             first: self.state.first,
             pid: self.pid,
-            is_clean: false,
+            ..Tail::default()
         }
     }
 
@@ -212,11 +225,31 @@ impl Writer {
         self.durable.seq.saturating_sub(1)
     }
 
-    /// Writes a batch to the system, and makes it visible to readers. It is durable after [`Writer::sync`].
+    /// See [`Store::expect_intact`]. Earlier files count until they are synced, because a start ends the log at the
+    /// first unsynced batch that is missing.
+    pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
+        let scrutiny = self.ownership.expect()?;
+        if (scrutiny, level) == (Scrutiny::Length, Level::Disk) {
+            return Ok(scrutiny);
+        }
+        let earlier =
+            self.unsynced.iter().rev().take(if scrutiny == Scrutiny::Whole { CHECKED_MAX } else { 0 });
+        for witness in self.active.iter().map(|active| &active.witness).chain(earlier) {
+            witness.expect_intact(&self.segments.disk, scrutiny)?;
+        }
+        Ok(scrutiny)
+    }
+
+    /// Makes everything readable that was written.
+    pub(crate) fn publish(&self) {
+        self.segments.timelines.put(&self.state.timelines);
+        self.segments.publish(self.at.next);
+    }
+
+    /// Writes a batch to the system. It is durable after [`Writer::sync`], and readable after [`Writer::publish`].
     ///
     /// After an error the log is unchanged: the next batch overwrites what was written of this one.
     pub(crate) fn write(&mut self, outgoing: &mut Outgoing) -> Result<(), Error> {
-        self.ownership.expect_before_write()?;
         // Records from another log already have a timeline.
         let has_one = outgoing.controls.iter().any(|control| matches!(control, Control::Fork(_)));
         let has_records = outgoing.count() > 0;
@@ -241,20 +274,23 @@ impl Writer {
     ///
     /// After an error, nothing that was written since the last sync may ever count as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        for file in &self.unsynced {
-            file.sync()?;
+        for witness in &self.unsynced {
+            witness.expect_intact(&self.segments.disk, Scrutiny::Whole)?;
+            witness.file.sync()?;
         }
         self.unsynced.clear();
-        if let Some(active) = self.active.as_mut().filter(|active| active.is_dirty) {
-            active.file.begin_sync()?;
-            // This check takes no extra time, because the device is writing the bytes meanwhile.
-            if self.ownership.expect()? {
-                active.file.sync_named()?;
-            } else {
-                active.file.sync()?;
+        if let Some(Active { witness, is_dirty, .. }) = &mut self.active {
+            if *is_dirty {
+                witness.file.begin_sync()?;
             }
-            active.is_dirty = false;
-            self.syncs += 1;
+            // These checks take no extra time, because the device is writing the bytes meanwhile.
+            self.ownership.expect_still()?;
+            witness.expect_intact(&self.segments.disk, Scrutiny::Length)?;
+            if *is_dirty {
+                witness.file.sync()?;
+                *is_dirty = false;
+                self.syncs += 1;
+            }
         }
         self.durable = self.at;
         Ok(())
@@ -273,7 +309,7 @@ impl Writer {
             return Err(error);
         }
         self.sync().map_err(Error::unclean)?;
-        self.segments.timelines.put(&self.state.timelines);
+        self.publish();
         Ok(())
     }
 
@@ -340,14 +376,14 @@ impl Writer {
         // sync has to cover.
         active.is_dirty = true;
         let offset = self.at.position;
-        in_pieces(&outgoing.buffer, offset, |piece, at| active.file.write_all_at(piece, at))?;
+        in_pieces(&outgoing.buffer, offset, |piece, at| active.witness.file.write_all_at(piece, at))?;
+        active.witness.note_write(&outgoing.buffer, offset);
         active.segment.grow(|growing| growing.push(&batch, offset, &outgoing.offsets, &outgoing.types));
         self.at = batch.after(offset, self.segments.parameters.data_blk_size.into());
         for control in &outgoing.controls {
             self.state.apply(control);
         }
         self.segments.timelines.put(&self.state.timelines);
-        self.segments.publish(self.at.next);
         self.prepare_in_time();
         Ok(())
     }
@@ -402,14 +438,16 @@ impl Writer {
         bytes.extend_from_slice(&first_batch.buffer);
         // This comes before the first byte, so that a failure leaves the log unchanged.
         let segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
-        in_pieces(&bytes, 0, |piece, at| file.write_all_at(piece, at)).map_err(Error::unclean)?;
+        let mut witness = Witness::new(&segment.path, file)?;
+        in_pieces(&bytes, 0, |piece, at| witness.file.write_all_at(piece, at)).map_err(Error::unclean)?;
+        witness.note_write(&bytes, 0);
         segment.grow(|growing| growing.push(&batch, start, &[], &[]));
         // From here on nothing can fail, and the new file takes over.
-        self.ownership.follow(&segment.path);
-        let active = Active { segment: Arc::clone(&segment), file, is_dirty: true };
+        let active = Active { segment: Arc::clone(&segment), witness, is_dirty: true };
+        self.ownership.follow(active.dir());
         if let Some(full) = self.active.replace(active) {
             if full.is_dirty {
-                self.unsynced.push(full.file);
+                self.unsynced.push(full.witness);
             }
             self.jobs.push(BackgroundJob::Index(full.segment));
         }

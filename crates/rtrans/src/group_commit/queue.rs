@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::round::Round;
+use super::unclaimed::Unclaimed;
 use crate::append::{Appended, KeyedAppend};
 use crate::control::Control;
 use crate::error::Error;
@@ -27,8 +28,10 @@ pub(crate) struct Queue {
     pub(crate) level: Level,
     /// Threads that wait for the open round. Any of them may lead it.
     pub(crate) waiters: Vec<Thread>,
-    /// The open round has records of tickets, for which no thread has to wait.
-    pub(crate) has_tickets: bool,
+    /// The highest [`Queued::needed`] of the tickets in the open round, for which no thread has to wait; 0 if it has
+    /// none.
+    pub(crate) tickets_need: u64,
+    pub(crate) unclaimed: Unclaimed,
     /// The store. A leader takes it out for its round.
     pub(crate) store: Option<Store>,
     pub(crate) turn: Turn,
@@ -39,6 +42,8 @@ pub(crate) struct Queue {
     pub(crate) bytes: usize,
     pub(crate) spare: Vec<(Vec<u8>, Vec<u32>)>,
     pub(crate) epoch: u64,
+    /// The first record that is not trimmed.
+    pub(crate) first: u64,
     /// All counters but those of times.
     pub(crate) metrics: Metrics,
     /// Why the log accepts nothing any more.
@@ -89,7 +94,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) records: &'a [Unframed<'a>],
     pub(crate) controls: &'a [Control],
     pub(crate) level: Level,
-    /// The record that the log has to end with, 0 for none.
+    /// The record that the log has to end with; 0 if it must have no records.
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
 }
@@ -101,6 +106,7 @@ impl Queue {
             open: Outgoing::new(store.next(), Vec::new(), Vec::new()),
             level: Level::Os,
             epoch: store.state().epoch,
+            first: store.state().first,
             store: Some(store),
             ..Queue::default()
         }
@@ -148,7 +154,7 @@ impl Queue {
     /// Takes the open round out, and opens the next one.
     pub(crate) fn take(&mut self) -> (VecDeque<Outgoing>, Arc<Round>, Level, Vec<Thread>) {
         self.begin_buffer();
-        self.has_tickets = false;
+        self.tickets_need = 0;
         let batches = std::mem::take(&mut self.full);
         let level = std::mem::replace(&mut self.level, Level::Os);
         (batches, std::mem::take(&mut self.round), level, std::mem::take(&mut self.waiters))
@@ -180,8 +186,38 @@ impl Queue {
         self.is_at_rest() && self.exclusive_waiters == 0
     }
 
+    pub(crate) fn has_tickets(&self) -> bool {
+        self.tickets_need > 0
+    }
+
+    /// Returns [`Error::Conflict`] unless the log ends with this record, which may be trimmed. 0 stands for a log
+    /// without records, whether it is new or a trim has emptied it.
+    pub(crate) fn expect_last(&self, expected: u64) -> Result<(), Error> {
+        let found = self.open.next().saturating_sub(1);
+        if expected == found || expected == 0 && found < self.first {
+            return Ok(());
+        }
+        Err(Error::Conflict { expected: TransId::new(expected), found: TransId::new(found) })
+    }
+
+    /// Notes the error of a round, and takes the open round out. That has ids which follow records that do not exist
+    /// now, so it fails too. Returns it with its waiters, and the number by which tickets claim the error.
+    pub(crate) fn fail(
+        &mut self,
+        error: &Error,
+        has_hit_tickets: bool,
+    ) -> (Arc<Round>, Vec<Thread>, Option<u64>) {
+        if error.ends_writing() {
+            self.failure.get_or_insert_with(|| error.clone());
+        }
+        let claim = (has_hit_tickets || self.has_tickets()).then(|| self.unclaimed.add(error.clone()));
+        let (_, round, _, waiters) = self.take();
+        self.bytes = 0;
+        (round, waiters, claim)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
-        self.is_empty() && self.waiters.is_empty() && !self.has_tickets
+        self.is_empty() && self.waiters.is_empty() && !self.has_tickets()
     }
 
     /// Continues the ids after the store's last record, if no record waits.

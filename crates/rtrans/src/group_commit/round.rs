@@ -20,6 +20,8 @@ pub(crate) struct Outcome {
     pub(crate) upto: u64,
     /// Why others are not.
     pub(crate) error: Option<Error>,
+    /// The number under which the error waits for a ticket to claim it, if it has hit any.
+    pub(crate) claim: Option<u64>,
     /// When it was known.
     pub(crate) ended_at: Duration,
 }

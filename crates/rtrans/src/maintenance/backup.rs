@@ -9,7 +9,9 @@ use host::Disk;
 use super::check::{Findings, check_on};
 use crate::error::Error;
 use crate::log::Log;
+use crate::options::Level;
 use crate::parameters::METADATA;
+use crate::read::beginnings;
 use crate::read::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
 use crate::read::reader::Reader;
@@ -26,6 +28,8 @@ pub(crate) struct Snapshot {
     /// The files in the order in which they must be copied, and how many bytes of each; `None` for the whole
     /// file.
     pub(crate) files: Vec<(PathBuf, Option<u64>)>,
+    /// Directories that the copy needs even if they are empty. In format 1, the lowest one says where the log begins.
+    pub(crate) dirs: Vec<PathBuf>,
     /// The file `tail` of the copy.
     pub(crate) tail: Tail,
 }
@@ -65,9 +69,9 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::Exists`] if the directory is not empty; [`Error::Unsupported`] if it is inside the log;
-    /// [`Error::DiskFull`]; and those of [`Log::sync`].
+    /// [`Error::DiskFull`]; and those of [`Log::append`].
     pub fn backup(&self, to: impl AsRef<Path>) -> Result<BackedUp, Error> {
-        self.sync()?;
+        self.inner.commit.flush(Level::Disk)?;
         copy_log(self.disk(), to.as_ref())
     }
 }
@@ -139,7 +143,10 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
         _ => format2::snapshot(from, &parameters)?,
     };
     let mut copied = BackedUp::default();
-    let mut dirs: Vec<PathBuf> = Vec::new();
+    let mut dirs = snapshot.dirs;
+    for dir in &dirs {
+        to.ensure_dir(dir)?;
+    }
     for (path, len) in &snapshot.files {
         let dir = path.parent().unwrap_or(Path::new("")).to_owned();
         if !dirs.contains(&dir) {
@@ -165,6 +172,7 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
 
 fn copy_positions(from: &Disk, to: &Disk) -> Result<(), Error> {
     to.ensure_dir(Path::new(TRANSID))?;
+    beginnings::copy(from, to)?;
     for name in positions::list(from)? {
         if let Some(position) = positions::read(from, &name)? {
             positions::write(to, &name, position)?;

@@ -69,11 +69,11 @@ pub fn import(from_dir: impl AsRef<Path>, to: &Log) -> Result<Imported, Error> {
 
 /// Appends all records that a reader sees to a log. See [`import`].
 pub fn import_from(from: &Reader, to: &Log) -> Result<Imported, Error> {
-    resume_import(from, to, to.last())
+    resume_import(from, to, to.next_id().previous())
 }
 
 /// Continues an import that was interrupted. `after` is the last record that the new log had before the
-/// import.
+/// import, even if it was trimmed: the id before [`Log::next_id`].
 ///
 /// A program that may be killed must save this id before the import, as `loghold log import` does. The
 /// records after it are compared byte by byte with the first records of the old log, and the missing ones are
@@ -84,7 +84,8 @@ pub fn import_from(from: &Reader, to: &Log) -> Result<Imported, Error> {
 /// appended; and those of [`import`].
 pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<Imported, Error> {
     let mut imported = Imported::default();
-    let (Some(first), Some(last)) = (from.first(), from.last()) else { return Ok(imported) };
+    from.refresh()?;
+    let (Some(first), Some(last)) = (from.first(), from.last_seen()) else { return Ok(imported) };
     let mut there = to.scan(after.map_or(TransId::FIRST, TransId::next)..).fuse();
     let places = Some(from).filter(|_| after.is_none() && first == TransId::FIRST);
     for batch in from.batches(first..=last) {

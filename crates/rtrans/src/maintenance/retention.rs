@@ -129,15 +129,15 @@ impl Log {
     /// # Errors
     /// Those of reading positions.
     pub fn who_blocks(&self, first: TransId) -> Result<Vec<Blocker>, Error> {
-        let lagging =
-            self.consumers()?.into_iter().filter(|consumer| TransId::after(consumer.position) < first);
-        Ok(lagging
-            .map(|consumer| Blocker {
-                records: first.get().saturating_sub(TransId::after(consumer.position).get()),
-                consumer: consumer.name,
-                position: consumer.position,
-            })
-            .collect())
+        let consumers = self.consumers()?;
+        // Only records that exist count: neither trimmed ones, nor those that are still to come.
+        let (left, next) = self.reader().segments.bounds();
+        let blockers = consumers.into_iter().map(|consumer| Blocker {
+            records: first.get().min(next).saturating_sub(TransId::after(consumer.position).get().max(left)),
+            consumer: consumer.name,
+            position: consumer.position,
+        });
+        Ok(blockers.filter(|blocker| blocker.records > 0).collect())
     }
 
     /// Removes all records after `last`, durably; `None` removes all records. Followers get an error, and

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use host::{DirLock, Disk};
 
+use super::beginnings;
 use super::follow::Follow;
 use super::positions::{self, ConsumerName, TRANSID};
 use super::reader::Reader;
@@ -106,7 +107,13 @@ impl Reader {
         }
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
-        let follow = self.follow(TransId::after(TransId::new(position.transid)));
+        let from = match TransId::new(position.transid) {
+            Some(done) => done.next(),
+            None if is_new => self.first_id(),
+            // If a forced trim has passed its beginning since, its first read reports that.
+            None => beginnings::read(disk, &name)?.min(self.first_id()),
+        };
+        let follow = self.follow(from);
         Ok(Consumer {
             is_new,
             is_noted: !is_new,
@@ -159,8 +166,8 @@ impl Consumer {
         self.set_back_from
     }
 
-    /// Returns true if there was no consumer of this name before. It starts with the first record, unless
-    /// [`Consumer::reset`] sets another position.
+    /// Returns true if there was no consumer of this name before. It starts with the first record that is left,
+    /// unless [`Consumer::reset`] sets another position.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
@@ -209,9 +216,35 @@ impl Consumer {
     /// Makes trims wait for this consumer, from its first read on.
     fn note(&mut self) {
         if !self.is_noted {
+            let has_begun = self.follow.position() > Some(self.reader.first_id())
+                || self.returned.0 > 0
+                || self.position.transid > 0;
             // A failure does not keep the consumer from reading. Its next commit reports the cause.
-            drop(self.set(TransId::new(self.position.transid)));
+            drop(if has_begun { self.set(self.position()) } else { self.begin() });
         }
+    }
+
+    /// Sets the position before the first record that is left, durably.
+    fn begin(&mut self) -> Result<(), Error> {
+        // This comes first, so that no crash leaves the position without its beginning.
+        let first = self.note_beginning();
+        let set = self.set(None);
+        // Trims wait for the consumer only from now on, and one may have come in between.
+        let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
+        let first = if is_same { first } else { self.note_beginning() };
+        if set.is_ok() || !self.is_noted {
+            self.follow = self.reader.follow(first);
+        }
+        set
+    }
+
+    /// Stores that the consumer begins at the first record that is left, and returns that record.
+    fn note_beginning(&self) -> TransId {
+        let first = self.reader.first_id();
+        // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
+        // that took nothing from the consumer.
+        drop(beginnings::write(self.reader.segments.disk(), &self.name, first));
+        first
     }
 
     /// Returns the first record, and those after it that already exist.
@@ -260,11 +293,12 @@ impl Consumer {
     }
 
     /// Sets the position durably, forward or back. The next batch starts after it. `None` is the position
-    /// before the first record.
+    /// before the first record that is left.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
         self.returned = (0, 0);
-        self.set(id)?;
-        self.follow = self.reader.follow(TransId::after(id));
+        let Some(id) = id else { return self.begin() };
+        self.set(Some(id))?;
+        self.follow = self.reader.follow(id.next());
         Ok(())
     }
 

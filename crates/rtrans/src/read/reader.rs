@@ -27,6 +27,9 @@ use crate::timelines::Likeness;
 
 /// Reads a log. Cloning is cheap, and all clones read the same log.
 ///
+/// A reader gets a record only when it is as durable as its producer asked. Without a running writer, a reader may
+/// have to sync the last files for that.
+///
 /// If another process writes the log, a reader sees new records after [`Reader::refresh`]. Following,
 /// scanning and [`Reader::last`] refresh by themselves.
 ///
@@ -73,7 +76,7 @@ pub(crate) enum Source {
 
 impl Reader {
     /// Opens the log in a directory for reading, with or without a running writer. This takes no lock and
-    /// changes nothing.
+    /// changes no file.
     ///
     /// # Errors
     /// [`Error::NotALog`] if the directory has no log, and [`Error::Corrupt`] if its parameters are damaged.
@@ -92,8 +95,8 @@ impl Reader {
         TransId::new(first).filter(|_| first < next)
     }
 
-    /// Returns the id of the last record, or `None` if there are no records. Records that are only in memory
-    /// are written first.
+    /// Returns the id of the last record, or `None` if there are no records. Records of tickets are committed
+    /// first.
     pub fn last(&self) -> Option<TransId> {
         // If this fails, the records that are already readable count.
         drop(self.refresh());

@@ -54,7 +54,7 @@ pub(super) fn write(writer: &mut Writer, items: &[Item]) -> Result<(), Error> {
     for (type_no, bytes) in items {
         outgoing.push(&Unframed::new(*type_no, bytes));
     }
-    writer.write(&outgoing)
+    writer.write(&outgoing).inspect(|()| writer.publish())
 }
 
 /// Returns a closed log with these records.

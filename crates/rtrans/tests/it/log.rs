@@ -2,10 +2,14 @@
 
 mod bounds;
 mod consumers;
+mod emptied;
 mod following;
 mod leaving;
 mod released;
 mod reuse;
+mod tampering;
+mod unclaimed;
+mod unconfirmed;
 
 use std::path::Path;
 use std::time::Duration;
@@ -29,6 +33,18 @@ fn open(disk: &Disk) -> Log {
 fn small() -> Options {
     let parameters = Parameters { max_size_data_file: 4096, ..Parameters::format_2() };
     Options { parameters: Some(parameters), threads: Threads::None, ..Options::default() }
+}
+
+/// Returns options with small files for each format. In format 1 a directory has ten records.
+fn of_both_formats() -> [Options; 2] {
+    let parameters =
+        Parameters { index_num_per_file: 5, index_file_num_per_dir: 2, ..Parameters::format_1() };
+    [Options { parameters: Some(parameters), ..small() }, small()]
+}
+
+fn open_with(disk: &Disk, options: &Options) -> Log {
+    println!("format {:?}", options.parameters.map(|parameters| parameters.format_version));
+    Log::open_on(disk, &Clock::system(), options.clone()).expect("the log opens")
 }
 
 fn open_small(disk: &Disk) -> Log {

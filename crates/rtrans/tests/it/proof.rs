@@ -10,6 +10,7 @@ mod model;
 mod oracle;
 mod processes;
 mod race;
+mod readers;
 mod regressions;
 mod scenes;
 mod world;

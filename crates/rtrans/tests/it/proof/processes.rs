@@ -27,6 +27,8 @@ struct Backend {
     made: BTreeMap<u64, u64>,
     /// The first record that was there when it started.
     begun: u64,
+    /// Its consumer is new and has not read yet.
+    is_beginning: bool,
     /// The ids of the last batch that are not committed yet.
     batch: Vec<u64>,
     /// Retention must keep the records that it has not seen.
@@ -133,9 +135,10 @@ impl Processes {
         backend.consumer.get_or_insert_with(|| {
             backend.batch.clear();
             let reader = Reader::open_on(&sim.disk()).expect("there is a log");
-            reader
-                .consumer(NAMES[name])
-                .unwrap_or_else(|error| panic!("{} does not open: {error}", NAMES[name]))
+            let opened = reader.consumer(NAMES[name]);
+            let consumer = opened.unwrap_or_else(|error| panic!("{} does not open: {error}", NAMES[name]));
+            backend.is_beginning = consumer.is_new();
+            consumer
         })
     }
 
@@ -148,6 +151,10 @@ impl Processes {
         let max = 1 + self.below(9);
         let taken = self.consumer(name).next_batch(max);
         let backend = &mut self.backends[name];
+        if std::mem::take(&mut backend.is_beginning) {
+            let first = Reader::open_on(&self.sim.disk()).expect("there is a log").first_id();
+            backend.begun = backend.begun.max(first.get());
+        }
         match taken {
             Ok(batch) => {
                 backend.made.extend(batch.iter().map(|record| (record.id.get(), number_of(record))));

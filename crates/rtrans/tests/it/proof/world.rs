@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use host::sim::{ManualClock, Random, SimDisk};
@@ -126,11 +127,18 @@ impl World {
         self.end();
         // A reader finds the end of the log where the next writer will continue.
         let seen = (ended != Ended::Closed).then(|| self.seen_by_a_reader());
+        let has_failed = self.has_writer_failed();
+        let safe = if ended == Ended::Cut { self.oracle.durable } else { self.oracle.written };
         self.open().unwrap_or_else(|error| panic!("the log does not open after {ended:?}: {error}"));
         let log = self.log.clone().unwrap();
         self.oracle.accept(&log, ended);
         if let Some(seen) = seen.flatten() {
-            self.oracle.compare_all(seen.into_iter().map(Ok), self.oracle.rows.len());
+            // Only the next writer can make records durable whose sync has failed, so a reader stops before them.
+            let found = seen.last().map_or(self.oracle.first - 1, |record| record.id.get());
+            let found = usize::try_from(found).unwrap();
+            let count =
+                if has_failed { found.max(safe).min(self.oracle.rows.len()) } else { self.oracle.rows.len() };
+            self.oracle.compare_all(seen.into_iter().map(Ok), count);
         }
         let reader = Reader::open_on(&self.sim.disk()).unwrap();
         self.oracle.compare(&reader, self.oracle.rows.len());
@@ -151,12 +159,20 @@ impl World {
     }
 
     /// Returns the records of a log without a writer, or `None` if there is no log yet.
+    ///
+    /// It reads a copy of the disk, because its syncs would otherwise do a part of the next writer's work.
     fn seen_by_a_reader(&self) -> Option<Vec<Record>> {
-        let seen = match Reader::open_on(&self.sim.disk()) {
+        let seen = match Reader::open_on(&self.sim.fork().disk()) {
             Err(Error::NotALog { .. }) => return None,
             reader => reader.and_then(|reader| reader.scan(..).collect()),
         };
         Some(seen.unwrap_or_else(|error| panic!("nothing was damaged, but a reader says: {error}")))
+    }
+
+    /// Whether the file `tail` says that the last writer has stopped after a failure.
+    fn has_writer_failed(&self) -> bool {
+        let tail = self.sim.disk().open_file(Path::new("tail")).and_then(|file| file.read_all(80));
+        tail.is_ok_and(|bytes| bytes.get(72) == Some(&1))
     }
 
     /// Runs `body`, and prints the last disk calls if it fails.

@@ -1,0 +1,35 @@
+//! The lock behind [`File::attend`](crate::File::attend). It belongs to the open file, like that of `flock`, but
+//! others can ask for it without taking it.
+
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+use libc::{F_OFD_GETLK, F_OFD_SETLK, F_RDLCK, F_UNLCK, F_WRLCK, c_int};
+
+/// The locked byte. It is after the end of the file, because SMB refuses reads of locked bytes.
+const LOCKED_AT: libc::off_t = 1 << 30;
+
+pub(super) fn attend(file: BorrowedFd<'_>) -> io::Result<()> {
+    call(file, F_OFD_SETLK, F_WRLCK).map(drop)
+}
+
+pub(super) fn leave(file: BorrowedFd<'_>) {
+    // If this fails, the lock ends with the handle.
+    drop(call(file, F_OFD_SETLK, F_UNLCK));
+}
+
+pub(super) fn is_attended(file: BorrowedFd<'_>) -> bool {
+    // Only a lock for writing is reported, so a process that may only read the file cannot pose as its owner.
+    call(file, F_OFD_GETLK, F_RDLCK).is_ok_and(|found| found == F_WRLCK)
+}
+
+/// Makes a call about a lock of this kind, and returns the kind that the system answers with.
+fn call(file: BorrowedFd<'_>, command: c_int, kind: c_int) -> io::Result<c_int> {
+    let l_type = libc::c_short::try_from(kind).expect("the kinds of locks are small numbers");
+    // Offsets count from the start of the file, for which `l_whence` is 0.
+    let mut lock = libc::flock { l_type, l_whence: 0, l_start: LOCKED_AT, l_len: 1, l_pid: 0 };
+    // SAFETY: both commands take a pointer to a `flock`, which outlives the call, as does the descriptor.
+    #[expect(unsafe_code, reason = "no crate that is used here offers the locks of an open file")]
+    let failed = unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) } != 0;
+    if failed { Err(io::Error::last_os_error()) } else { Ok(lock.l_type.into()) }
+}

@@ -1,0 +1,55 @@
+//! Where consumers began that have committed nothing, in `transid.first/NAME`.
+//!
+//! Their position is 0 on every log. Without this file, it would not show whether a trim came before the consumer, or
+//! has taken records from it. A missing or damaged file stands for record 1, so that its loss can cause a needless
+//! [`Error::Trimmed`], but never hides one.
+
+use std::path::{Path, PathBuf};
+
+use host::{Disk, Kind, if_there};
+
+use super::positions::ConsumerName;
+use crate::bytes::{has_crc, put, u64_at, with_crc};
+use crate::error::Error;
+use crate::ids::TransId;
+
+const BEGINNINGS: &str = "transid.first";
+
+const MAGIC: &[u8; 8] = b"LOGHBEG1";
+
+/// The magic, the id and the checksum.
+const FILE_BYTES: usize = 20;
+
+/// Returns the record at which a consumer began.
+pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<TransId, Error> {
+    let Some(file) = if_there(disk.open_file(&path_of(name)))? else { return Ok(TransId::FIRST) };
+    let bytes = file.read_all(FILE_BYTES as u64)?;
+    let id = u64_at(&bytes, MAGIC.len()).filter(|_| bytes.starts_with(MAGIC) && has_crc(&bytes));
+    Ok(id.and_then(TransId::new).unwrap_or(TransId::FIRST))
+}
+
+/// Stores the record at which a consumer begins, durably. A log that was never trimmed gets no file.
+pub(crate) fn write(disk: &Disk, name: &ConsumerName, first: TransId) -> Result<(), Error> {
+    if read(disk, name)? == first {
+        return Ok(());
+    }
+    disk.ensure_dir(Path::new(BEGINNINGS))?;
+    disk.sync_dir(Path::new(""))?;
+    let bytes: [u8; FILE_BYTES] =
+        with_crc(MAGIC, |bytes| put(bytes, MAGIC.len(), &first.get().to_le_bytes()));
+    Ok(disk.publish_file(&path_of(name), &bytes)?)
+}
+
+/// Copies the files of all consumers into a backup.
+pub(crate) fn copy(from: &Disk, to: &Disk) -> Result<(), Error> {
+    let entries = if_there(from.list(Path::new(BEGINNINGS)))?.unwrap_or_default();
+    let files = entries.iter().filter(|entry| entry.kind == Kind::File && !host::is_unpublished(&entry.name));
+    for name in files.filter_map(|entry| ConsumerName::new(entry.name.to_str()?).ok()) {
+        write(to, &name, read(from, &name)?)?;
+    }
+    Ok(())
+}
+
+fn path_of(name: &ConsumerName) -> PathBuf {
+    Path::new(BEGINNINGS).join(name.as_str())
+}

@@ -1,0 +1,91 @@
+//! `Witness`: a file that the writer has open, and what must be true of it unless another program has changed it.
+//!
+//! A handle stays usable whatever happens to its file. Without these checks, records would be written, synced and
+//! acknowledged in a file in which no reader finds them.
+
+use std::path::{Path, PathBuf};
+
+use host::{Disk, File, Identity, if_there};
+
+use crate::error::Error;
+
+/// How many bytes of the last write are remembered. In both formats they contain a checksum.
+const MARK_BYTES: usize = 48;
+
+/// How closely the writer checks its files before a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scrutiny {
+    /// The system has reported nothing, so only a cut can have happened, which it does not report.
+    Length,
+    /// Anything may have happened.
+    Whole,
+}
+
+/// A file that the writer has open.
+#[derive(Debug)]
+pub(crate) struct Witness {
+    pub(crate) file: File,
+    path: PathBuf,
+    /// Which file it is, and the length that it has at least.
+    known: Identity,
+    /// The first bytes of the last write, and their offset. An older copy that was written over the file has the
+    /// same inode and may have the same length, but lacks them.
+    mark: Vec<u8>,
+    mark_at: u64,
+}
+
+impl Witness {
+    pub(crate) fn new(path: &Path, file: File) -> Result<Witness, Error> {
+        Ok(Witness { known: file.identify()?, file, path: path.to_owned(), mark: Vec::new(), mark_at: 0 })
+    }
+
+    /// Notes a write that has succeeded.
+    pub(crate) fn note_write(&mut self, bytes: &[u8], offset: u64) {
+        self.known.len = self.known.len.max(offset.saturating_add(bytes.len() as u64));
+        self.mark.clear();
+        self.mark.extend_from_slice(bytes.get(..MARK_BYTES).unwrap_or(bytes));
+        self.mark_at = offset;
+    }
+
+    /// Takes the bytes before an offset for the last write, in a file that an earlier writer has written.
+    pub(crate) fn note_end(&mut self, end: u64) -> Result<(), Error> {
+        let (mut bytes, offset) = ([0; MARK_BYTES], end.saturating_sub(MARK_BYTES as u64));
+        if self.file.read_up_to_at(&mut bytes, offset)? == MARK_BYTES {
+            self.note_write(&bytes, offset);
+        }
+        Ok(())
+    }
+
+    /// Notes that the writer itself cuts the file, to this length or a greater one.
+    pub(crate) fn note_cut(&mut self, len: u64) {
+        self.known.len = self.known.len.min(len);
+        if self.mark_at.saturating_add(self.mark.len() as u64) > len {
+            self.mark.clear();
+        }
+    }
+
+    /// Returns [`Error::Replaced`] if another program has changed the file.
+    pub(crate) fn expect_intact(&self, disk: &Disk, scrutiny: Scrutiny) -> Result<(), Error> {
+        let is_intact = match scrutiny {
+            Scrutiny::Length => self.file.len()? >= self.known.len,
+            Scrutiny::Whole => self.is_in_place(disk)? && self.has_mark()?,
+        };
+        if is_intact { Ok(()) } else { Err(replaced(disk, &self.path)) }
+    }
+
+    fn is_in_place(&self, disk: &Disk) -> Result<bool, Error> {
+        let there = if_there(disk.identify(&self.path))?;
+        Ok(there.is_some_and(|there| there.inode == self.known.inode && there.len >= self.known.len))
+    }
+
+    fn has_mark(&self) -> Result<bool, Error> {
+        let mut bytes = [0; MARK_BYTES];
+        let bytes = bytes.get_mut(..self.mark.len()).unwrap_or_default();
+        Ok(self.file.read_up_to_at(bytes, self.mark_at)? == bytes.len() && *bytes == *self.mark)
+    }
+}
+
+/// Returns the error for a file of the log that another program has changed.
+pub(crate) fn replaced(disk: &Disk, path: &Path) -> Error {
+    Error::Replaced { path: disk.root().join(path) }
+}
