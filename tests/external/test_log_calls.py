@@ -82,7 +82,10 @@ def fail_calls(binary, place, strace, dice, parameters, error, times):
         records = log.records()
         assert records == [b"before", *RECORDS][: len(records)], what
         assert [one for one in log.check() if one["severity"] == "damage"] == [], what
-        assert log.append([b"after"]) == [len(records) + 1], what
+        # Readers do not get a record whose commit has failed until the next start has made it durable.
+        [after] = log.append([b"after"])
+        assert len(records) < after <= len(records) + 1 + (code != 0), what
+        assert log.records() == [*[b"before", *RECORDS][: after - 1], b"after"], what
     tried = min(CASES, len(cases))
     print(f"{came} of {tried} failures came, {failed} were told, of {len(cases)} that there may be")
     assert 2 * came >= tried, f"only {came} of {tried} failures came"
