@@ -1,14 +1,20 @@
 //! The `loghold` program: parses the command line, runs the command, and ends with its exit code.
 
+mod absent;
 mod args;
 mod block_range;
+mod chunk_report;
 mod commands;
 mod config;
+mod context;
 mod exit;
 mod fetched;
+mod file_list;
+mod health;
 mod id_prefix;
 mod import;
 mod input;
+mod keep;
 mod logs;
 mod mirror;
 mod notes;
@@ -17,6 +23,7 @@ mod output;
 mod owner;
 mod path_report;
 mod progress;
+mod protocol;
 mod record_range;
 #[cfg(feature = "nats")]
 mod relay;

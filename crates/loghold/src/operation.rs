@@ -1,19 +1,21 @@
 //! `Operation`: something that a hold can be asked to do. It takes values and returns a report, so that it
 //! can run in the process that has the hold open: the command itself, or `loghold serve`.
 
+use std::sync::Arc;
+
 use data_manager::Hold;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service::Lag;
 use tokio::sync::watch;
 
-use crate::commands::chunk::Context;
-use crate::commands::serve::Daemon;
+use crate::context::Context;
 use crate::exit::Outcome;
 use crate::notes::Notes;
 use crate::owner::Owner;
 use crate::settings::Settings;
 use crate::stop_signal::{StopSignal, Until};
+use crate::wishes::Wishes;
 
 /// Receives the rows of a report one by one.
 pub(crate) type Rows<'a, R> = dyn FnMut(R) -> Outcome<()> + 'a;
@@ -40,8 +42,8 @@ pub(crate) struct Work {
     pub(crate) hold: Hold,
     pub(crate) settings: Settings,
     pub(crate) notes: Notes,
-    /// Set if `serve` has the hold open.
-    pub(crate) daemon: Option<Daemon>,
+    /// The chunks that commands have asked for. Set if `serve` has the hold open.
+    pub(crate) wishes: Option<Arc<Wishes>>,
     pub(crate) until: Until,
     /// How far behind a follower is.
     pub(crate) lag: watch::Sender<Option<Lag>>,
@@ -50,7 +52,7 @@ pub(crate) struct Work {
 impl Work {
     /// Closes the hold, unless others use it too.
     pub(crate) fn close(&self) {
-        if self.daemon.is_none() {
+        if self.wishes.is_none() {
             self.hold.close();
         }
     }

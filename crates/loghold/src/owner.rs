@@ -24,7 +24,7 @@ use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::commands::chunk::Context;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::operation::{Operation, Rows};
 use crate::runtime::runtime;

@@ -11,9 +11,9 @@ use host::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::absent::dataset_is_absent;
 use crate::block_range::show_block_ranges;
-use crate::commands::chunk::absent::dataset_is_absent;
-use crate::commands::chunk::report::BlocksReport;
+use crate::chunk_report::BlocksReport;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::path_report::PathReport;
 use data_manager::dataset::Dataset;

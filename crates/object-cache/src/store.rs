@@ -1,6 +1,7 @@
 //! `CachedStore`: an `ObjectStore` that reads through a cache, and writes directly to its store.
 
 mod prefetch;
+mod upload;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -28,7 +29,7 @@ use crate::entry::Identity;
 use crate::part_bounds::PartBounds;
 use crate::reading::Copies;
 use crate::reading::{VersionCopy, WHOLE_BYTES, has, is_lost, last_bytes, read};
-use crate::upload::Upload;
+use crate::store::upload::Upload;
 use crate::versions::{Last, QUIET, Version, Versions, is_same, is_tag};
 
 /// If the store needs longer to report the version of an object, a second request checks whether it answers

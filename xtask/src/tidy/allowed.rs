@@ -209,7 +209,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "how often it is looked whether a drained worker may be switched off",
     },
     Allowed {
-        file: "crates/loghold/src/commands/fleet/outlook.rs",
+        file: "crates/loghold/src/health/outlook.rs",
         kinds: &[Locks],
         reason: "what the worker knows of its fleet, for all who ask its process",
     },
@@ -441,9 +441,14 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "whether a bucket's odd keys were reported, which all requests share",
     },
     Allowed {
-        file: "crates/loghold/src/commands/status/parts.rs",
+        file: "crates/loghold/src/health/parts.rs",
         kinds: &[Locks],
         reason: "the parts of a process that report what is wrong with them",
+    },
+    Allowed {
+        file: "crates/loghold/src/commands/serve/unsealed.rs",
+        kinds: &[Spawns, Clocks],
+        reason: "one task that compares the log with its store at intervals, and ends with the runtime",
     },
     Allowed {
         file: "crates/loghold/src/commands/serve/bucket_state.rs",
@@ -506,7 +511,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "keys that can be replaced while requests are checked",
     },
     Allowed {
-        file: "crates/loghold/src/commands/serve/api/token.rs",
+        file: "crates/loghold/src/commands/serve/token.rs",
         kinds: &[Locks],
         reason: "a token that can be replaced while requests are checked",
     },

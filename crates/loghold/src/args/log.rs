@@ -10,7 +10,7 @@ use rtrans::{Level, Parameters, Scheduling, TypeNo};
 use crate::args::dir::dir;
 #[cfg(feature = "nats")]
 use crate::args::relay::{self, RelayArguments, StreamArguments};
-use crate::commands::log::keep::Keep;
+use crate::keep::Keep;
 use crate::record_range::{RecordRange, parse_record, parse_record_range};
 use crate::timestamp::{Moment, parse_moment};
 use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};

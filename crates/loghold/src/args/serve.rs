@@ -11,7 +11,7 @@ use url::Url;
 use crate::args::dir::dir;
 use crate::args::log::KEEP_HELP;
 use crate::args::sealing::{directory_url, parse_store};
-use crate::commands::log::keep::Keep;
+use crate::keep::Keep;
 
 pub(crate) const SERVE_HELP: &str = "\
 A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \

@@ -10,10 +10,10 @@ use service::{Error, Follower, Following, HotCopy, Lag, Listener, Notice, Overal
 
 use crate::args::apply::ApplyArguments;
 use crate::block_range::show_block_range;
-use crate::commands::chunk::Context;
+use crate::chunk_report::BlocksReport;
 use crate::commands::chunk::get::is_in_bucket;
-use crate::commands::chunk::report::BlocksReport;
 use crate::commands::log::of_consumer;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::Stream;

@@ -7,9 +7,9 @@ use host::Clock;
 use serde::{Deserialize, Serialize};
 
 use crate::args::OutputFormat;
-use crate::commands::chunk::Context;
 use crate::commands::lease::LeaseReport;
 use crate::commands::status::report::StatusReport;
+use crate::context::Context;
 use crate::exit::{Exit, Outcome};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::print_object;

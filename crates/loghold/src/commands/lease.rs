@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
-use crate::commands::chunk::Context;
-use crate::commands::chunk::report::milliseconds;
+use crate::chunk_report::milliseconds;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::operation::{Operation, Rows, Work};

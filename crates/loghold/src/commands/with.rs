@@ -3,7 +3,6 @@
 //! In the meantime other processes can use the data directory. Only the lease keeps the files in place.
 
 mod child;
-pub(crate) mod file_list;
 
 use std::future::pending;
 use std::process::ExitCode;
@@ -19,11 +18,11 @@ use tokio::time::{sleep, timeout};
 use crate::args::lease::{
     LeaseBreakArguments, LeaseCommand, LeaseNewArguments, LeaseRenewArguments, WithArguments,
 };
-use crate::commands::chunk::Context;
 use crate::commands::lease::{self, LeaseReport, Taken};
 use crate::commands::with::child::{Child, ENDING};
-use crate::commands::with::file_list::FileList;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
+use crate::file_list::FileList;
 use crate::notes::{LastProblem, Notes};
 use crate::operation::{Operation, Rows, Work};
 use crate::runtime::{in_thread, runtime};

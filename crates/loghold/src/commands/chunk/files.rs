@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
 
 use crate::args::FilesArguments;
-use crate::commands::chunk::Context;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::print_lines;

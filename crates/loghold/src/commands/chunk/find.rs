@@ -7,10 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use service::sound_chunk;
 
+use crate::absent::block_is_absent;
 use crate::args::FindArguments;
-use crate::commands::chunk::absent::block_is_absent;
+use crate::chunk_report::BlocksReport;
 use crate::commands::chunk::look_through;
-use crate::commands::chunk::report::BlocksReport;
 use crate::exit::Outcome;
 use crate::operation::{Operation, Rows, Work};
 use crate::path_report::PathReport;

@@ -12,8 +12,8 @@ use service::{Patience, Settling, Stuck, Wanted, look};
 use url::Url;
 
 use crate::args::GetArguments;
-use crate::commands::chunk::Context;
-use crate::commands::chunk::report::{ChunkReport, NO_ROOM, print_chunks};
+use crate::chunk_report::{ChunkReport, NO_ROOM, print_chunks};
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::fetched::{End, fetch};
 use crate::input::{read_text, shown};
@@ -64,7 +64,7 @@ impl Operation for Getting {
 
     fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Got> {
         let (hold, descriptors) = (&work.hold, &self.descriptors);
-        if work.daemon.is_some() && !self.allows_files {
+        if work.wishes.is_some() && !self.allows_files {
             expect_no_files(descriptors)?;
         }
         let wanted = Wanted {
@@ -73,8 +73,8 @@ impl Operation for Getting {
         };
         // Chunks that are already here count only if their files are still sound.
         look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
-        if let Some(daemon) = &work.daemon {
-            let noted = daemon.wishes.add(descriptors);
+        if let Some(wishes) = &work.wishes {
+            let noted = wishes.add(descriptors);
             noted.map_err(|error| Failure::io("noting what is asked for", &error))?;
         }
         let (settling, end) = fetch(work, wanted, self.timeout, || ask(hold, descriptors))?;

@@ -9,7 +9,7 @@ use url::Url;
 
 use crate::args::{ImportArguments, OutputFormat};
 use crate::block_range::show_block_ranges;
-use crate::commands::chunk::Context;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::import::assignment::{ASSIGNMENT_BYTES_MAX, Assignment, Selection, check_name, unpack};
 use crate::import::detect::{ImportFormat, detect};

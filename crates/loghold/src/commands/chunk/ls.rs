@@ -3,11 +3,10 @@
 use data_manager::Hold;
 use data_manager::status::ChunkStatus;
 
+use crate::absent::dataset_is_absent;
 use crate::args::ListArguments;
-use crate::commands::chunk::absent::dataset_is_absent;
-use crate::commands::chunk::report::ChunkReport;
-use crate::commands::chunk::{LOOKED_AT_MAX, is_here, is_in_states, look_through, say_what_is_away};
-use crate::commands::status::report::order;
+use crate::chunk_report::{ChunkReport, is_here, order};
+use crate::commands::chunk::{LOOKED_AT_MAX, is_in_states, look_through, say_what_is_away};
 use crate::exit::Outcome;
 use crate::operation::{Operation, Rows, Work};
 

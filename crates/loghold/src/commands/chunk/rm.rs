@@ -10,10 +10,10 @@ use data_manager::data_chunk::ChunkId;
 use data_manager::error::ErrorKind;
 use data_manager::status::ChunkStatus;
 
+use crate::absent::dataset_is_absent;
 use crate::args::{Blocks, RemoveArguments};
 use crate::block_range::show_block_range;
-use crate::commands::chunk::absent::dataset_is_absent;
-use crate::commands::chunk::report::ChunkReport;
+use crate::chunk_report::ChunkReport;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::operation::{Operation, Rows, Work};

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use service::{Overall, PATIENCE, Patience, Settling, Wanted};
 
 use crate::args::VerifyArguments;
-use crate::commands::chunk::{Context, look_through, say_what_is_away};
+use crate::commands::chunk::{look_through, say_what_is_away};
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::fetched::{End, fetch};
 use crate::notes::Notes;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use data_manager::Hold;
 use data_manager::status::ChunkStatus;
 
+use crate::absent::block_is_absent;
 use crate::args::WhyArguments;
 use crate::block_range::show_block_range;
-use crate::commands::chunk::Context;
-use crate::commands::chunk::absent::block_is_absent;
-use crate::commands::chunk::report::ChunkReport;
+use crate::chunk_report::ChunkReport;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::id_prefix::IdPrefix;
 use crate::operation::{Operation, Rows, Work};

@@ -10,8 +10,8 @@ use quantity::counted;
 use serde::{Deserialize, Serialize};
 
 use crate::args::fleet::FollowArguments;
-use crate::commands::chunk::Context;
 use crate::commands::chunk::import::import;
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::LastProblem;
 use crate::operation::{Access, Operation, Rows, Work};

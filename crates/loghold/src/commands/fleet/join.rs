@@ -8,12 +8,12 @@ use quantity::counted;
 use service::{Error, FleetWorker, Membership, ShareProgress};
 
 use crate::args::fleet::JoinArguments;
-use crate::commands::chunk::Context;
 use crate::commands::chunk::get::is_in_bucket;
-use crate::commands::fleet::outlook::{CODES, Withdrawal, publish};
 use crate::commands::fleet::store_of;
-use crate::commands::status::report::troubles_of;
+use crate::context::Context;
 use crate::exit::{Exit, Outcome};
+use crate::health::outlook::{CODES, Withdrawal, publish};
+use crate::health::troubles_of;
 use crate::notes::{LastProblem, Notes};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::Stream;

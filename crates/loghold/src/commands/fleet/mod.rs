@@ -3,7 +3,6 @@
 pub(crate) mod follow;
 pub(crate) mod join;
 mod operators;
-pub(super) mod outlook;
 mod planning;
 pub(super) mod report;
 

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::args::fleet::{BlockArguments, Meeting};
-use crate::commands::chunk::report::milliseconds;
+use crate::chunk_report::milliseconds;
 use crate::commands::fleet::board_of;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;

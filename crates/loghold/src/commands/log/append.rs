@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::args::OutputFormat;
 use crate::args::log::AppendArguments;
-use crate::commands::log::keep::keep_small;
+use crate::commands::log::keeping::keep_small;
 use crate::commands::log::meter::Meter;
 use crate::commands::log::records_in::each_record;
 use crate::commands::log::{Context, append_served, options_of};

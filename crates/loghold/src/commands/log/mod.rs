@@ -7,7 +7,7 @@ mod check;
 mod consumers;
 mod doctor;
 mod import;
-pub(crate) mod keep;
+mod keeping;
 mod ls;
 pub(crate) mod meter;
 mod read;

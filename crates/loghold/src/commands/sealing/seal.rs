@@ -15,7 +15,6 @@ use super::example::example;
 use super::why::WhyReport;
 use super::{CHUNK_HEADINGS, ChunkReport, read_plan, unconfirmed, why};
 use crate::args::sealing::SealArguments;
-use crate::commands::serve::OfferedLog;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::{LastProblem, Notes};
 use crate::output::{Stream, print};
@@ -29,7 +28,13 @@ use quantity::counted;
 pub(crate) struct Beside {
     pub(crate) until: Until,
     /// The log that `serve` writes. A sealer that trims it shares the writer.
-    pub(crate) log: Option<Arc<OfferedLog>>,
+    pub(crate) log: Option<Arc<dyn SharedLog>>,
+}
+
+/// A log that this process writes for others too.
+pub(crate) trait SharedLog: std::fmt::Debug + Send + Sync {
+    /// Returns the writer, if the log is in this directory.
+    fn writer_in(&self, dir: &Path) -> Option<Result<Log, rtrans::Error>>;
 }
 
 pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exit> {
@@ -154,10 +159,9 @@ fn once(sealer: &mut Sealer, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
 
 fn open(plan: Plan, log: &Path, settings: &Settings, shared: &Beside) -> Outcome<Sealer> {
     let source = if plan.needs_writer() {
-        let writer = match shared.log.as_ref().filter(|offered| offered.is_in(log)) {
-            Some(offered) => offered.writer(),
-            None => Log::open(log, Options { create: Create::Never, ..Options::default() }),
-        };
+        let writer = shared.log.as_ref().and_then(|shared| shared.writer_in(log));
+        let writer =
+            writer.unwrap_or_else(|| Log::open(log, Options { create: Create::Never, ..Options::default() }));
         Source::Writer(writer.map_err(Error::from)?)
     } else {
         Source::Reader(Reader::open(log).map_err(Error::from)?)

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 
 use crate::args::serve::ServeArguments;
 use crate::commands::log::served::address_of;
-use crate::commands::serve::api::Token;
 use crate::commands::serve::certificate;
+use crate::commands::serve::token::Token;
 use crate::exit::{Failure, Outcome};
 use crate::input::{read_text, shown};
 use crate::notes::Notes;

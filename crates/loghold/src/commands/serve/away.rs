@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use data_manager::{AwayDir, Options, away_dirs};
 
-use crate::commands::status::parts;
-use crate::commands::status::trouble::Trouble;
+use crate::health::parts;
+use crate::health::trouble::Trouble;
 
 /// How often the mounts are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

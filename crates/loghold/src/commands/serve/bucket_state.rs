@@ -10,9 +10,9 @@ use host::locked;
 use object_store::ObjectStore;
 
 use crate::commands::serve::layered_store::AnyStore;
-use crate::commands::status::parts;
-use crate::commands::status::trouble::Trouble;
 use crate::exit::Failure;
+use crate::health::parts;
+use crate::health::trouble::Trouble;
 use crate::notes::Notes;
 
 /// How often a bucket that refuses is asked again. Somebody may have created it or changed its permissions.

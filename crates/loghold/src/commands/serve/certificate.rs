@@ -11,8 +11,8 @@ use http_server::rustls::{CertificateError, Error, RootCertStore};
 use quantity::show_duration;
 use tokio::sync::watch;
 
-use crate::commands::status::parts;
-use crate::commands::status::trouble::Trouble;
+use crate::health::parts;
+use crate::health::trouble::Trouble;
 
 /// How long before its end a certificate is reported.
 const NOTICE: Duration = Duration::from_hours(14 * 24);

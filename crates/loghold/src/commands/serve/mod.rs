@@ -14,6 +14,7 @@ mod layered_store;
 mod neighbours;
 mod operations;
 mod readers;
+mod token;
 mod unsealed;
 mod workers;
 
@@ -34,28 +35,25 @@ use tokio::sync::watch;
 use url::Url;
 
 use crate::args::serve::ServeArguments;
-use crate::commands::chunk::open_or_make;
 use crate::commands::debug::without_secrets;
 use crate::commands::sealing::log_of_environment;
 use crate::commands::serve::access::{Credentials, Sockets, listen_to_shells};
-use crate::commands::serve::api::{Api, Offer};
+use crate::commands::serve::api::{Api, Offer, OfferedLog};
 use crate::commands::serve::engines::Engines;
 use crate::commands::serve::jobs::{JobList, Jobs};
 use crate::commands::serve::neighbours::Neighbours;
-use crate::commands::serve::operations::Operations;
+use crate::commands::serve::operations::{Daemon, Operations};
 use crate::commands::serve::readers::{Part, Readers};
 use crate::commands::serve::workers::WorkerSource;
-use crate::commands::status::parts;
 use crate::config::{self, Config};
+use crate::context::open_or_make;
 use crate::exit::{Exit, Failure, Outcome};
+use crate::health::parts;
 use crate::notes::Notes;
 use crate::output::{print_object, say_json};
 use crate::runtime::server_runtime;
 use crate::settings::Settings;
 use crate::stop_signal::{Signals, StopSignal};
-
-pub(crate) use crate::commands::serve::api::{Appended, FRAMES, OfferedLog, Refusal};
-pub(crate) use crate::commands::serve::operations::Daemon;
 
 /// How long background tasks may take to end before the next round starts.
 const LAST_TASKS_MAX: Duration = Duration::from_secs(2);
@@ -240,7 +238,7 @@ impl Round<'_> {
         let offer = |dir| OfferedLog::offer(dir, &arguments.keep, readers);
         let log = arguments.log.as_deref().map(offer).transpose()?;
         let shells = arguments.log.as_deref().and_then(|dir| listen_to_shells(dir, &notes));
-        let daemon = Daemon::new(hold, settings, log.as_ref())?;
+        let daemon = Daemon::new(hold, settings, log.as_ref().map(|log| Arc::downgrade(log) as _))?;
         let commands = Operations::listen(settings)?;
         let fleet = arguments.fleet.as_ref().map(|url| settings.store(url.as_str())).transpose()?;
         let fleet = fleet.map(|store| Board::of(&store));

@@ -21,10 +21,10 @@ use url::Url;
 
 use crate::args::serve::ServeArguments;
 use crate::commands::fleet::join::machine_name;
-use crate::commands::fleet::outlook::newest_plan;
 use crate::commands::serve::access::read_keys;
 use crate::commands::serve::layered_store::AnyStore;
 use crate::exit::Outcome;
+use crate::health::outlook::newest_plan;
 use crate::settings::Settings;
 
 /// How often it is checked whether this worker has read a new plan. That takes no request.

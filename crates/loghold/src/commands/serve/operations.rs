@@ -28,7 +28,7 @@ use crate::args::{WaitArguments, WhyArguments};
 use crate::commands::chunk::get::Getting;
 use crate::commands::debug::Gathering;
 use crate::commands::fleet::follow::Assigning;
-use crate::commands::serve::api::OfferedLog;
+use crate::commands::sealing::seal::SharedLog;
 use crate::commands::serve::end_of;
 use crate::commands::status::Looking;
 use crate::commands::with::Taking;
@@ -51,27 +51,28 @@ const PIECE: usize = 64 << 10;
 
 /// The hold, with what `serve` adds to it.
 #[derive(Clone, Debug)]
-pub(crate) struct Daemon {
+pub(super) struct Daemon {
     pub(super) hold: Hold,
     pub(super) settings: Settings,
-    pub(crate) wishes: Arc<Wishes>,
+    pub(super) wishes: Arc<Wishes>,
     /// The log that this process writes. It is a weak reference because jobs may outlive the offer of the
     /// log.
-    pub(super) log: Option<Weak<OfferedLog>>,
+    pub(super) log: Option<Weak<dyn SharedLog>>,
 }
 
 impl Daemon {
-    pub(super) fn new(hold: &Hold, settings: &Settings, log: Option<&Arc<OfferedLog>>) -> Outcome<Daemon> {
+    pub(super) fn new(hold: &Hold, settings: &Settings, log: Option<Weak<dyn SharedLog>>) -> Outcome<Daemon> {
         let failed = |error: io::Error| Failure::io("reading what was asked for before", &error);
         let wishes = Wishes::open(first_of(settings)).map_err(failed)?;
         wishes.resume(hold).map_err(failed)?;
         let (hold, settings, wishes) = (hold.clone(), settings.clone(), Arc::new(wishes));
-        Ok(Daemon { hold, settings, wishes, log: log.map(Arc::downgrade) })
+        Ok(Daemon { hold, settings, wishes, log })
     }
 
     pub(super) fn work(&self, notes: Notes, until: Until) -> Work {
         let (hold, settings) = (self.hold.clone(), self.settings.clone());
-        Work { hold, settings, notes, daemon: Some(self.clone()), until, lag: watch::Sender::default() }
+        let wishes = Some(Arc::clone(&self.wishes));
+        Work { hold, settings, notes, wishes, until, lag: watch::Sender::default() }
     }
 
     /// Forgets the requests for chunks that have arrived or were removed.

@@ -12,9 +12,9 @@ use url::Url;
 use crate::args::serve::{BucketArgument, ServeArguments};
 use crate::commands::sealing::{log_behind, read_plan};
 use crate::commands::serve::engines::Source;
-use crate::commands::status::parts;
-use crate::commands::status::trouble::Trouble;
 use crate::exit::{Failure, Outcome};
+use crate::health::parts;
+use crate::health::trouble::Trouble;
 use crate::settings::Settings;
 
 /// How often the log is compared with its store, so that the status knows of a fault before a query does.

@@ -1,9 +1,7 @@
 //! `loghold status`: shows whether the hold is well, which blocks can be read, and what is missing and why.
 
-pub(crate) mod parts;
 pub(crate) mod report;
 pub(crate) mod top;
-pub(crate) mod trouble;
 
 use std::time::Duration;
 
@@ -11,9 +9,10 @@ use quantity::{counted, show_bytes, show_duration};
 use serde::{Deserialize, Serialize};
 
 use crate::block_range::{show_block_range, show_block_ranges};
-use crate::commands::chunk::report::{BlocksReport, ChunkReport};
-use crate::commands::chunk::{Context, LOOK_TIME_MAX, LOOKED_AT_MAX, look_through_for};
+use crate::chunk_report::{BlocksReport, ChunkReport};
+use crate::commands::chunk::{LOOK_TIME_MAX, LOOKED_AT_MAX, look_through_for};
 use crate::commands::status::report::{BlocksHere, StatusReport};
+use crate::context::Context;
 use crate::exit::{Exit, Outcome};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::print_object;

@@ -6,10 +6,9 @@ use data_manager::status::{ChunkState, ChunkStatus, DataDirStatus, SourceStatus,
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::chunk::report::{BlocksReport, ChunkReport, milliseconds};
-use crate::commands::fleet::outlook;
-use crate::commands::status::parts;
-use crate::commands::status::trouble::{Trouble, troubles};
+use crate::chunk_report::{BlocksReport, ChunkReport, milliseconds, order};
+use crate::health::trouble::Trouble;
+use crate::health::troubles_of;
 use crate::path_report::PathReport;
 
 /// The most rows in a list. The counts beside a list include all rows.
@@ -96,23 +95,10 @@ impl StatusReport {
     }
 }
 
-/// Returns what needs care in this process.
-pub(crate) fn troubles_of(hold: &Hold) -> Vec<Trouble> {
-    let mut troubles = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
-    troubles.extend(outlook::here().iter().flat_map(outlook::troubles));
-    parts::complete(&mut troubles);
-    troubles
-}
-
 /// Returns whether a chunk should be readable, but is not. If its files are away, it was wanted when it
 /// arrived.
 pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
     status.is_wanted || status.state == ChunkState::Away
-}
-
-/// Returns the position of a chunk in lists.
-pub(crate) fn order(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
-    (status.dataset_id, status.block_range.start, status.block_range.end, status.id)
 }
 
 impl Counts {

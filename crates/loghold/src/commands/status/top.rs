@@ -8,8 +8,8 @@ use quantity::show_bytes;
 use tokio::time::timeout;
 
 use crate::args::OutputFormat;
-use crate::commands::chunk::Context;
 use crate::commands::status::{Looked, Looking, lines};
+use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::print_object;
 use crate::runtime::runtime;

@@ -18,8 +18,8 @@ use service::{chunks_of, look};
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseRenewArguments};
 use crate::args::{StateName, VerifyArguments, WhyArguments};
+use crate::chunk_report::{BlocksReport, ChunkReport, order};
 use crate::commands::chunk::get::expect_no_files;
-use crate::commands::chunk::report::{BlocksReport, ChunkReport};
 use crate::commands::chunk::verify::Damage;
 use crate::commands::chunk::{is_in_states, why};
 use crate::commands::fleet::report::{FleetReport, report};
@@ -35,8 +35,9 @@ use crate::commands::serve::api::reply::{Answer, Body, Problem, created, json, t
 use crate::commands::serve::api::{Api, coverage, ready, unix_ms};
 use crate::commands::serve::jobs::JobReport;
 use crate::commands::serve::operations::Daemon;
-use crate::commands::status::report::{BlocksHere, StatusReport, order, troubles_of};
+use crate::commands::status::report::{BlocksHere, StatusReport};
 use crate::exit::{Failure, Outcome};
+use crate::health::troubles_of;
 use crate::id_prefix::IdPrefix;
 use crate::input::as_utf8;
 use crate::notes::Notes;

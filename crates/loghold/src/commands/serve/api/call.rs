@@ -19,7 +19,6 @@ use url::form_urlencoded;
 
 use crate::args::log::{Durability, TrimArguments, TruncateArguments};
 use crate::block_range::{parse_block, parse_block_range};
-use crate::commands::log::keep::Keep;
 use crate::commands::serve::api::headers::{
     IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, expect_none, expect_plain_body, expect_unconditional, parsed,
     single,
@@ -27,7 +26,9 @@ use crate::commands::serve::api::headers::{
 use crate::commands::serve::api::log::{AppendRequest, Form, RecordRef};
 use crate::commands::serve::api::log_stream::{ReadRequest, Start};
 use crate::commands::serve::api::paths::{PATHS, Route, SWITCHES};
-use crate::commands::serve::api::reply::{EVENTS, FRAMES, Problem};
+use crate::commands::serve::api::reply::{EVENTS, Problem};
+use crate::keep::Keep;
+use crate::protocol::FRAMES;
 use crate::timestamp::parse_moment;
 
 /// The default number of records in an answer that does not follow the log.

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::commands::chunk::report::milliseconds;
+use crate::chunk_report::milliseconds;
 use crate::path_report::PathReport;
 
 /// The longest silence on a stream. Then an empty event is sent, so that both ends notice a lost connection.

@@ -2,7 +2,6 @@
 //! opened for writing when this process first has to change it, and from then on no other process can write
 //! it.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -18,21 +17,23 @@ use rtrans::{
     TransId, TypeNo, WhenFull,
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::args::log::{TrimArguments, TruncateArguments};
-use crate::commands::chunk::report::milliseconds;
+use crate::chunk_report::milliseconds;
 use crate::commands::log::RECORD_BYTES_MAX;
-use crate::commands::log::keep::{KEEP_EVERY, Keep};
 use crate::commands::log::served::directory;
 use crate::commands::log::trim::{NotTrimmed, Trimmed, UNSEEN_HINT, trim};
 use crate::commands::log::truncate::{SEALED_HINT, truncate};
+use crate::commands::sealing::seal::SharedLog;
 use crate::commands::serve::api::log_keys::{Keys, append_key};
 use crate::commands::serve::api::reply::Problem;
 use crate::commands::serve::readers::Readers;
-use crate::commands::status::trouble::Trouble;
 use crate::exit::Outcome;
+use crate::health::trouble::Trouble;
+use crate::keep::{KEEP_EVERY, Keep};
 use crate::path_report::PathReport;
+use crate::protocol::Appended;
 
 /// The most consumers that the metrics list.
 const LAGS_MAX: usize = 100;
@@ -101,14 +102,6 @@ pub(super) struct ConsumerReport {
     pub(super) lag: u64,
     /// How long the first of them has waited.
     pub(super) lag_ms: Option<u64>,
-}
-
-/// The result of an append.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Appended {
-    pub(crate) first: Option<u64>,
-    pub(crate) records: u64,
-    pub(super) durability: Cow<'static, str>,
 }
 
 /// How records are to be appended.
@@ -418,6 +411,12 @@ impl OfferedLog {
 
     pub(super) fn trim(&self, arguments: &TrimArguments) -> Result<Trimmed, Problem> {
         trim(&self.writer_to_trim()?, arguments).map_err(|error| refusal(error, "not_seen", UNSEEN_HINT))
+    }
+}
+
+impl SharedLog for OfferedLog {
+    fn writer_in(&self, dir: &Path) -> Option<Result<Log, Error>> {
+        self.is_in(dir).then(|| self.writer())
     }
 }
 

@@ -7,8 +7,9 @@ use rtrans::{AppendKey, KeyedAppend, Level};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
-use crate::commands::serve::api::log::{AppendRequest, Appended};
+use crate::commands::serve::api::log::AppendRequest;
 use crate::commands::serve::api::reply::Problem;
+use crate::protocol::Appended;
 
 /// How many outcomes this process remembers. The log itself keeps the last thousand keys for the next
 /// process.

@@ -19,15 +19,14 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use s3_endpoint::Endpoint;
 
-use crate::commands::fleet::outlook;
 use crate::commands::sealing::seal::SealerLag;
 use crate::commands::serve::api::Api;
 use crate::commands::serve::api::log::ConsumerReport;
 use crate::commands::serve::api::process::Process;
 use crate::commands::serve::engines::Engines;
 use crate::commands::serve::jobs::FollowerLag;
-use crate::commands::status::report::troubles_of;
-use crate::commands::status::trouble::CODES;
+use crate::health::trouble::CODES;
+use crate::health::{outlook, troubles_of};
 
 /// Microseconds in a second.
 const MICROS: f64 = 1e6;

@@ -14,12 +14,12 @@ mod log_stream;
 mod metrics;
 mod page;
 mod paths;
+mod permission;
 mod process;
 mod ready;
 #[cfg(test)]
 mod reference;
 mod reply;
-mod token;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
@@ -39,8 +39,8 @@ use prometheus_client::encoding;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+use crate::chunk_report::milliseconds;
 use crate::commands::chunk::find::{Found, found};
-use crate::commands::chunk::report::milliseconds;
 use crate::commands::log::RECORD_BYTES_MAX;
 use crate::commands::log::served::LOG;
 use crate::commands::sealing::seal::SealerLag;
@@ -51,16 +51,17 @@ use crate::commands::serve::api::headers::{LAST_EVENT_ID, accepts, parsed, singl
 use crate::commands::serve::api::history::History;
 use crate::commands::serve::api::log_stream::{ReadRequest, RecordStream};
 use crate::commands::serve::api::metrics::Snapshot;
+use crate::commands::serve::api::permission::expect_permitted;
 use crate::commands::serve::api::reply::{
     Answer, Body, EVENTS, LINES, OPEN_METRICS, PLAIN_METRICS, Problem, created, json, of_kind, text,
 };
-use crate::commands::serve::api::token::expect_permitted;
 use crate::commands::serve::end_of;
 use crate::commands::serve::engines::Engines;
 use crate::commands::serve::jobs::JobList;
 use crate::commands::serve::operations::Daemon;
-use crate::commands::status::parts;
+use crate::commands::serve::token::Token;
 use crate::commands::status::report::StatusReport;
+use crate::health::parts;
 
 /// The most event streams at the same time.
 const STREAMS_MAX: usize = 2048;
@@ -71,9 +72,7 @@ const READERS_MAX: usize = 256;
 /// How often the page gets the whole state.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-pub(crate) use crate::commands::serve::api::log::{Appended, OfferedLog};
-pub(crate) use crate::commands::serve::api::reply::{FRAMES, Refusal};
-pub(super) use crate::commands::serve::api::token::Token;
+pub(super) use crate::commands::serve::api::log::OfferedLog;
 
 /// Who can send requests through a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

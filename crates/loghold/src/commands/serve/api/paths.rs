@@ -7,8 +7,8 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
+use crate::chunk_report::ChunkReport;
 use crate::commands::chunk::find::Found;
-use crate::commands::chunk::report::ChunkReport;
 use crate::commands::fleet::report::FleetReport;
 use crate::commands::lease::LeaseReport;
 use crate::commands::log::trim::Trimmed;
@@ -16,9 +16,10 @@ use crate::commands::serve::api::answers::{
     Assigned, Chunks, Coverage, Datasets, Files, Leased, Leases, LimitsReport, Overview, Sealing, Verified,
 };
 use crate::commands::serve::api::history::History;
-use crate::commands::serve::api::log::{Appended, LogReport};
+use crate::commands::serve::api::log::LogReport;
 use crate::commands::serve::api::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS, Problem};
 use crate::commands::status::report::StatusReport;
+use crate::protocol::Appended;
 
 /// What can be done with a path.
 #[derive(Debug)]

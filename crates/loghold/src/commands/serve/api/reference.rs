@@ -7,7 +7,7 @@ use object_cache::Counters;
 use prometheus_client::encoding::text::encode;
 
 use super::metrics::Snapshot;
-use super::reply::CODES;
+use crate::protocol::CODES;
 
 const HEAD: &str = "\
 # Reference

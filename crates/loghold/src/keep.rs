@@ -2,15 +2,10 @@
 //! always kept.
 
 use std::fmt;
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use quantity::{parse_age, parse_bytes};
 use rtrans::{Error, Log, Retention};
-
-use crate::exit::Outcome;
-use crate::notes::{LastProblem, Notes};
-use crate::runtime::start_thread;
 
 /// How often the rules are applied.
 pub(crate) const KEEP_EVERY: Duration = Duration::from_secs(10);
@@ -73,27 +68,6 @@ impl fmt::Display for Keep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
-}
-
-/// Applies the rules at intervals, until the returned sender is dropped.
-pub(super) fn keep_small(log: &Log, keep: Vec<Keep>, notes: Notes) -> Outcome<SyncSender<()>> {
-    let (running, ended) = sync_channel(0);
-    if keep.is_empty() {
-        return Ok(running);
-    }
-    Keep::apply(&keep, log)?;
-    let log = log.clone();
-    let work = move || {
-        let mut last = LastProblem::default();
-        while ended.recv_timeout(KEEP_EVERY) == Err(RecvTimeoutError::Timeout) {
-            match Keep::apply(&keep, &log) {
-                Err(Error::Closed) => return,
-                kept => last.say(&notes, kept.err().map(|error| format!("the log is not trimmed: {error}"))),
-            }
-        }
-    };
-    start_thread("retention", work)?;
-    Ok(running)
 }
 
 #[cfg(test)]

@@ -7,10 +7,10 @@ use fleet::{Outlook, Plan};
 use host::locked;
 use quantity::show_duration;
 
-use crate::commands::status::trouble::Trouble;
+use crate::health::trouble::Trouble;
 
 /// The problems of a fleet. All of its workers report them, but they are not problems of one worker.
-pub(super) const CODES: [&str; 4] = ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
+pub(crate) const CODES: [&str; 4] = ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
 
 /// The state of the fleet, and its newest plan.
 type Known = (Option<Outlook>, Option<Arc<Plan>>);
@@ -19,12 +19,12 @@ type Known = (Option<Outlook>, Option<Arc<Plan>>);
 static HERE: Mutex<Known> = Mutex::new((None, None));
 
 /// Publishes what the worker of this process knows.
-pub(super) fn publish(known: Known) {
+pub(crate) fn publish(known: Known) {
     *locked(&HERE) = known;
 }
 
 /// Withdraws what the worker knows when it ends.
-pub(super) struct Withdrawal;
+pub(crate) struct Withdrawal;
 
 impl Drop for Withdrawal {
     fn drop(&mut self) {

@@ -86,6 +86,15 @@ impl ChunkReport {
     }
 }
 
+pub(crate) fn is_here(status: &ChunkStatus) -> bool {
+    status.state != ChunkState::Away
+}
+
+/// Returns the position of a chunk in lists.
+pub(crate) fn order(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
+    (status.dataset_id, status.block_range.start, status.block_range.end, status.id)
+}
+
 pub(crate) fn print_chunks(format: OutputFormat, reports: &[ChunkReport]) -> Outcome<Exit> {
     print_rows(format, &["CHUNK", "DATASET", "BLOCKS", "STATE", "SIZE", "ERROR"], reports, cells)
 }

@@ -102,7 +102,7 @@ fn lines_of(files: &[FileReport]) -> Option<OsString> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::chunk::report::BlocksReport;
+    use crate::chunk_report::BlocksReport;
     use crate::path_report::PathReport;
 
     fn file(path: &str) -> FileReport {

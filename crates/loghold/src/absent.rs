@@ -6,8 +6,7 @@ use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
 
 use crate::block_range::show_block_ranges;
-use crate::commands::chunk::is_here;
-use crate::commands::chunk::report::state_word;
+use crate::chunk_report::{is_here, state_word};
 use crate::exit::{Exit, Failure};
 use data_manager::dataset::Dataset;
 use quantity::show_duration;

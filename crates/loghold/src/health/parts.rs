@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError, RwLock};
 
 use host::{Clock, locked};
 
-use crate::commands::status::trouble::Trouble;
+use crate::health::trouble::Trouble;
 
 /// Returns what is wrong with a part now.
 type Part = Box<dyn Fn() -> Vec<Trouble> + Send + Sync>;
