@@ -39,6 +39,8 @@ pub(crate) enum Gate {
     Prebuilt,
     /// S3 servers for `prove`, which are built from source if necessary.
     Stores,
+    /// The program that compares the public items of two commits, for `prove`.
+    Interface,
 }
 
 /// How to find out whether a prerequisite is there.
@@ -234,6 +236,16 @@ const TABLE: &[Prerequisite] = &[
                 "--no-default-features",
                 "--features=bundled-libs,sqlite",
             ],
+        },
+    },
+    Prerequisite {
+        what: "cargo-semver-checks",
+        gate: Gate::Interface,
+        probe: Probe::Succeeds(&["cargo-semver-checks", "--version"]),
+        install: Install::Cargo {
+            name: "cargo-semver-checks",
+            version: "0.51.0",
+            options: &["--debug", "--config=profile.dev.debug=false"],
         },
     },
 ];

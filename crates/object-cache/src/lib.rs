@@ -50,9 +50,15 @@ mod journal;
 mod part_bounds;
 mod reading;
 mod store;
-mod upload;
 mod verified;
 mod versions;
+
+/// The types of other crates that occur in this one's signatures.
+pub use {
+    buckets::Outage,
+    host::{Disk, File},
+    object_store,
+};
 
 pub use cache::{Cache, CacheOptions, Counters};
 pub use reading::{Copies, LocalCopy};

@@ -1,5 +1,6 @@
 //! `Column`: a column of a typed table, and the names of its types.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::json::Json;
 use crate::json_path::JsonPath;
 use crate::value::{Cell, Spelling, fill, shown, units};
 
-/// A column of a typed table. [`Plan::parse`](crate::Plan::parse) creates it.
+/// A column of a typed table. [`Plan::parse`](crate::Plan::parse) and [`Column::new`] create it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
     /// Its name in the table.
@@ -189,7 +190,21 @@ pub(crate) fn timestamp(unit: TimeUnit) -> DataType {
 }
 
 impl Column {
-    pub(crate) fn new(name: String, of: Type, from: JsonPath, required: Option<bool>) -> Column {
+    /// Returns an optional column with the value at `from`. Its public fields can be changed afterwards. Only a
+    /// plan can have decimals, dates and lists.
+    ///
+    /// ```
+    /// use sealer::{Column, ColumnKind, JsonPath};
+    ///
+    /// let mut total = Column::new("total", ColumnKind::F64, JsonPath::new("order.total").unwrap());
+    /// total.is_optional = false;
+    /// assert_eq!(total.type_name(), "f64");
+    /// ```
+    pub fn new(name: impl Into<String>, kind: ColumnKind, from: JsonPath) -> Column {
+        Column::of_type(name.into(), Type::Simple(kind), from, Some(false))
+    }
+
+    pub(crate) fn of_type(name: String, of: Type, from: JsonPath, required: Option<bool>) -> Column {
         let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
         let is_optional = required != Some(true);
         let (encoding, zone) = (Encoding::default(), None);
@@ -198,20 +213,30 @@ impl Column {
 
     /// Returns the precision and scale, if it is a `decimal(p, s)`.
     pub fn decimal(&self) -> Option<Decimal> {
-        if let Type::Decimal(decimal) = self.of { Some(decimal) } else { None }
+        if let Type::Decimal(decimal) = *self.of() { Some(decimal) } else { None }
     }
 
     /// Returns its type by the name that plans use.
     pub fn type_name(&self) -> String {
-        self.of.name()
+        self.of().name()
+    }
+
+    /// Returns its type. A program may have changed the public field, which counts then.
+    pub(crate) fn of(&self) -> Cow<'_, Type> {
+        match self.of {
+            Type::Decimal(_) | Type::Date | Type::List(_) if self.kind == ColumnKind::Utf8 => {
+                Cow::Borrowed(&self.of)
+            }
+            _ => Cow::Owned(Type::Simple(self.kind)),
+        }
     }
 
     pub(crate) fn is_required(&self, types: TypeSet) -> bool {
-        self.required.unwrap_or(types == TypeSet::First)
+        !self.is_optional || (self.required.is_none() && types == TypeSet::First)
     }
 
     pub(crate) fn field(&self, types: TypeSet) -> Field {
-        Field::new(&self.name, self.of.data_type(types), !self.is_required(types))
+        Field::new(&self.name, self.of().data_type(types), !self.is_required(types))
     }
 
     /// Puts a record's value into an empty cell, or returns why it does not fit. For `key` see
@@ -228,11 +253,11 @@ impl Column {
             return if self.is_required(types) { Err(missing()) } else { Ok(()) };
         };
         let spelling = Spelling { types, encoding: self.encoding, zone: self.zone };
-        match fill(cell, &self.of, value, spelling) {
+        match fill(cell, &self.of(), value, spelling) {
             Ok(()) if matches!(cell, Cell::Null) && self.is_required(types) => Err(missing()),
             Ok(()) => Ok(()),
             Err(advice) => {
-                let reason = format!("{} is no {}: {}", self.from.as_str(), self.of.name(), shown(value));
+                let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), shown(value));
                 Err(if advice.is_empty() { reason } else { format!("{reason} ({advice})") })
             }
         }
@@ -317,7 +342,7 @@ mod tests {
         let document = Json::parse(br#"{"a":null,"b":"","c":1}"#).unwrap();
         let read = |from: &str, required, types| {
             let of = Type::of_name("i64").unwrap();
-            let column = Column::new("a".to_owned(), of, JsonPath::new(from).unwrap(), required);
+            let column = Column::of_type("a".to_owned(), of, JsonPath::new(from).unwrap(), required);
             let mut cell = Cell::Null;
             column.fill(&mut cell, &document, None, types).map(|()| cell)
         };

@@ -83,6 +83,15 @@ mod value;
 mod walk;
 mod why;
 
+/// The types of other crates that occur in this one's signatures.
+pub use {
+    arrow_schema::TimeUnit,
+    bytes,
+    chunk_store::{Copies, Dated, Reach},
+    host::{Clock, Disk},
+    rtrans, serde_json,
+};
+
 pub use async_sealer::AsyncSealer;
 pub use audit::{Audit, Depth, audit};
 pub use chunk_store::{

@@ -331,7 +331,7 @@ fn columns(
             return Err(Error::plan(key("required"), "`optional` says the opposite: leave it out"));
         }
         let required = column.required.or(column.optional.map(|optional| !optional));
-        columns.push(Column { encoding, zone, ..Column::new(column.name, of, from, required) });
+        columns.push(Column { encoding, zone, ..Column::of_type(column.name, of, from, required) });
     }
     Ok(Columns::Typed(columns))
 }
