@@ -26,7 +26,12 @@ enum Tests {
     External(&'static str),
     /// External tests that mount file systems, which needs root.
     Mounting(&'static str),
+    /// A comparison of the released crates with what they were at this commit.
+    Interface(&'static str),
 }
+
+/// The packages whose public items are released.
+const RELEASED: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"];
 
 /// The parts that need S3 servers which `cargo xtask test` does not use.
 const OTHER_STORES: [&str; 2] = ["other stores", "real blocks from other stores"];
@@ -34,6 +39,7 @@ const OTHER_STORES: [&str; 2] = ["other stores", "real blocks from other stores"
 /// All parts, in the order in which they run. `x 4` in a comment means that the tests run 4 times as often as
 /// the count says, for example once for each format and file system.
 const PARTS: &[Part] = &[
+    Part { name: "released interface", tests: Tests::Interface("8d27d24"), variables: &[] },
     Part {
         name: "crashes",
         tests: Tests::Cargo("rtrans", &["--test", "it", "proof::crashes::"]),
@@ -57,7 +63,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "from the log to the table",
-        tests: Tests::Cargo("service", &["--test", "joint"]),
+        tests: Tests::Cargo("loghold-service", &["--test", "joint"]),
         variables: &[("LOGHOLD_SEEDS", "1000")],
     },
     Part {
@@ -228,7 +234,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
 
 impl Part {
     fn is_external(&self) -> bool {
-        !matches!(self.tests, Tests::Cargo(..))
+        matches!(self.tests, Tests::External(_) | Tests::Mounting(_))
     }
 
     /// Whether the part needs root and the user is not root.
@@ -244,6 +250,14 @@ impl Part {
                 let mut command = tools::cargo(root);
                 command.args(["test", "--quiet", "--package", package]).args(arguments).envs(variables);
                 return tools::run(&mut command).map(|()| Outcome::Done);
+            }
+            Tests::Interface(commit) => {
+                toolbox.provide(Gate::Interface, true)?;
+                let mut command = tools::cargo(root);
+                // New items are allowed, and nothing else, whatever the version numbers say.
+                command.args(["semver-checks", "--baseline-rev", commit, "--release-type", "minor"]);
+                command.args(RELEASED.iter().flat_map(|package| ["--package", package]));
+                return tools::run(command.env("PATH", toolbox.path())).map(|()| Outcome::Done);
             }
             Tests::External(tests) | Tests::Mounting(tests) => tests,
         };

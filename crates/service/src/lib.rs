@@ -43,3 +43,7 @@ pub use waiting::{End, PATIENCE, Patience, Settling, Waiting, Wanted};
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 struct Readme;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../rtrans/README.md")]
+struct ReadmeOfLog;

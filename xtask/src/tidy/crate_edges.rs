@@ -73,10 +73,10 @@ const CRATES: &[Crate] = &[
 /// Compares the table with the dependencies in `cargo metadata`.
 pub(super) fn check(metadata: &Value) -> Vec<Finding> {
     let packages = list(metadata, "packages");
-    let ours: Vec<&str> = packages.iter().map(|package| text(package, "name")).collect();
+    let ours: Vec<&str> = packages.iter().map(|package| short(text(package, "name"))).collect();
     let mut findings = Vec::new();
     for package in packages {
-        let name = text(package, "name");
+        let name = short(text(package, "name"));
         let manifest = manifest_path(metadata, package);
         let Some(row) = CRATES.iter().find(|row| row.name == name) else {
             findings.push(Finding::file(
@@ -88,7 +88,7 @@ pub(super) fn check(metadata: &Value) -> Vec<Finding> {
             continue;
         };
         for dependency in list(package, "dependencies") {
-            let used = text(dependency, "name");
+            let used = short(text(dependency, "name"));
             let is_in_tests = text(dependency, "kind") == "dev";
             let is_allowed = row.uses.contains(&used) || (is_in_tests && row.uses_in_tests.contains(&used));
             if ours.contains(&used) && !is_allowed {
@@ -97,6 +97,11 @@ pub(super) fn check(metadata: &Value) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns the name of a package without the prefix of the inner ones.
+fn short(name: &str) -> &str {
+    name.strip_prefix("loghold-").unwrap_or(name)
 }
 
 fn list<'a>(value: &'a Value, key: &str) -> &'a [Value] {
