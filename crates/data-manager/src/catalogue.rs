@@ -3,19 +3,29 @@
 //!
 //! It does no IO, and releases its lock before it notifies anyone.
 
-pub(crate) mod block_index;
 pub(crate) mod chunk_ref;
-pub(crate) mod ready_chunks;
+pub(crate) mod snapshot;
 
+mod action;
+mod agreement;
 mod assignment_progress;
 mod away;
+mod block_index;
+mod by_id;
 mod disks;
+mod effects;
 mod entry;
-pub(crate) mod leases;
+mod found;
+mod leases;
 mod next;
+mod progress;
+mod queue;
+mod ready_chunks;
+mod report_leases;
 mod report_status;
 mod reports;
 mod state;
+mod wakeup;
 
 use std::collections::HashSet;
 use std::sync::{Arc, PoisonError};
@@ -26,23 +36,27 @@ use tokio::sync::{Notify, broadcast};
 
 use crate::assignment::Dropping;
 use crate::catalogue::assignment_progress::AssignmentProgress;
-use crate::catalogue::chunk_ref::{ChunkRef, Places, ReadyChunk};
+use crate::catalogue::chunk_ref::{ChunkRef, Places};
 use crate::catalogue::entry::{Actual, Entry};
-use crate::catalogue::ready_chunks::{Published, ReadyChunks};
+use crate::catalogue::ready_chunks::ReadyChunks;
+use crate::catalogue::snapshot::Published;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
-use crate::data_dir::index::{Hidden, Record};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::{EVENTS_BEHIND_MAX, Event, Watch};
 use crate::lease::{Lease, LeaseStatus, milliseconds_of};
+use crate::on_disk::record::{Hidden, Record};
 use crate::status::ChunkStatus;
-use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard};
 
+pub(crate) use self::action::{Action, Intent, Order, Removal};
 pub(crate) use self::disks::{Disks, Room};
+pub(crate) use self::effects::Effects;
 pub(crate) use self::entry::{Fault, HiddenCopy, Staged, Wanted};
+pub(crate) use self::found::Found;
 pub(crate) use self::leases::{LeaseChange, LeaseWork, Loaded, Moment};
-pub(crate) use self::next::{Turn, UNKNOWN_BYTES};
-pub(crate) use self::state::{Action, Effects, Intent, Removal, State, sorted};
+pub(crate) use self::queue::{Turn, UNKNOWN_BYTES};
+pub(crate) use self::state::State;
+pub(crate) use self::wakeup::Wakeup;
 
 /// The longest time that a disk may take to write a lease.
 const LEASE_TIME_MAX: Duration = Duration::from_mins(1);
@@ -50,33 +64,6 @@ const LEASE_TIME_MAX: Duration = Duration::from_mins(1);
 /// The lock is released after the leases of this many chunks were looked up, so that other callers can take
 /// it.
 const STATUSES_AT_ONCE: usize = 1024;
-
-/// Wakes the loop. Dropped pins use it, on any thread.
-#[derive(Debug, Default)]
-pub(crate) struct Wakeup {
-    notified: Notify,
-    /// The last pin of a hidden chunk was dropped, so there may be chunks to remove.
-    is_unpinned: AtomicBool,
-}
-
-impl Wakeup {
-    /// Makes the loop look for chunks to remove. This returns at once and never fails, because `drop` calls
-    /// it, on any thread.
-    pub(crate) fn unpinned(&self) {
-        self.is_unpinned.store(true, Ordering::Release);
-        self.ring();
-    }
-
-    /// Wakes the loop.
-    pub(crate) fn ring(&self) {
-        self.notified.notify_one();
-    }
-
-    /// Waits for a call of `ring` or `unpinned`.
-    pub(crate) async fn notified(&self) {
-        self.notified.notified().await;
-    }
-}
 
 /// The registry of all chunks.
 #[derive(Debug)]
@@ -92,32 +79,6 @@ pub(crate) struct DataCatalogue {
     events: broadcast::Sender<Event>,
     wakeup: Arc<Wakeup>,
     started: Duration,
-}
-
-/// The contents of the data directories at the start.
-#[derive(Debug, Default)]
-pub(crate) struct Found {
-    /// Ready chunks. They load fastest if most are sorted by dataset, first block and sequence.
-    pub(crate) ready: Vec<Arc<ReadyChunk>>,
-    /// Chunks that must not be visible.
-    pub(crate) hidden: Vec<(Record, Hidden)>,
-    /// Hidden chunks that are to be removed, but could not be checked. They may be gone already.
-    pub(crate) unseen: Vec<ChunkId>,
-    /// Chunks that are in the index but not on disk.
-    pub(crate) absent: Vec<Record>,
-    /// Staged parts of chunks.
-    pub(crate) staged: Vec<(ChunkId, Staged)>,
-    /// The leases in each data directory.
-    pub(crate) leases: Vec<Loaded>,
-}
-
-impl Found {
-    /// Returns the highest sequence number of all published chunks.
-    pub(crate) fn last_sequence(&self) -> u64 {
-        let ready = self.ready.iter().map(|ready_chunk| ready_chunk.sequence());
-        let hidden = self.hidden.iter().map(|(record, _)| record).chain(&self.absent);
-        ready.chain(hidden.map(|record| record.sequence)).max().unwrap_or_default()
-    }
 }
 
 impl DataCatalogue {
@@ -393,7 +354,7 @@ impl DataCatalogue {
     // ---- the loop ----
 
     pub(crate) fn next_action(&self) -> Option<Action> {
-        let is_unpinned = self.wakeup.is_unpinned.swap(false, Ordering::AcqRel);
+        let is_unpinned = self.wakeup.take_unpinned();
         self.change(|state, effects| {
             if is_unpinned {
                 state.collect_unpinned();

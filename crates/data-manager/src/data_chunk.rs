@@ -104,7 +104,7 @@ pub(crate) mod id_text {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    use crate::file_spec::shown;
+    use crate::text::shown;
 
     pub(crate) fn serialize<S: Serializer>(id: &[u8; 32], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&super::hex_id(id))

@@ -2,13 +2,13 @@
 
 pub(crate) mod aside;
 pub(crate) mod dataset_names;
-pub(crate) mod faults;
 pub(crate) mod hidden_names;
 pub(crate) mod index;
-pub(crate) mod layout;
 pub(crate) mod lease_file;
 pub(crate) mod manifest;
 pub(crate) mod publisher;
+pub(crate) mod read_back;
+pub(crate) mod reading;
 pub(crate) mod recheck;
 pub(crate) mod scan;
 pub(crate) mod verification;
@@ -25,10 +25,12 @@ use host::{DirLock, Disk, Entry, Kind, LockError, Lost};
 use crate::catalogue::chunk_ref::{Places, ReadyChunk};
 use crate::catalogue::{Found, Staged};
 use crate::data_chunk::{ChunkId, DatasetId, hex_id};
-use crate::data_dir::faults::is_absent;
-use crate::data_dir::index::{CatalogueFile, Contents, Hidden, Record};
+use crate::data_dir::index::{CatalogueFile, Contents};
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
+use crate::faults::{self, is_absent};
+use crate::on_disk::layout;
+use crate::on_disk::record::{Hidden, Record};
 use crate::sync::lock;
 
 /// Up to this many directories are synced one by one. For more, one sync of the whole file system is cheaper.
@@ -422,30 +424,6 @@ impl OpenDir {
             }
         }
     }
-}
-
-/// Returns the first bytes of a file, at most `bytes_max`.
-pub(crate) fn read_file(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    disk.open_file(path)?.read_all(bytes_max)
-}
-
-/// Like [`read_file`], for text that can be done without: nothing is returned if it cannot be read.
-pub(crate) fn read_text(disk: &Disk, path: &Path, bytes_max: u64) -> String {
-    String::from_utf8(read_file(disk, path, bytes_max).unwrap_or_default()).unwrap_or_default()
-}
-
-/// Returns the contents of a file as they are on the disk. After a failed sync, the page cache may have data
-/// that is not there.
-///
-/// A file of more than `bytes_max` is `InvalidData`.
-pub(crate) fn read_uncached(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let file = disk.open_file(path)?;
-    file.evict()?;
-    let len = file.len()?;
-    if len > bytes_max {
-        return Err(faults::invalid(format!("it has {len} bytes, and at most {bytes_max} are read")));
-    }
-    file.read_all(bytes_max)
 }
 
 /// Locks a data directory and creates the hold's own directories in it.

@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use host::{Disk, mount_point};
+use host::Disk;
 
 use crate::catalogue::chunk_ref::Places;
 use crate::catalogue::{Found, Room, Wakeup};
 use crate::data_chunk::ChunkId;
+use crate::data_dir::index::CatalogueFile;
 use crate::data_dir::index::journal::JournalEntry;
-use crate::data_dir::index::{CatalogueFile, Hidden, Record};
-use crate::data_dir::{Access, OpenDir, layout, read_text};
+use crate::data_dir::{Access, OpenDir};
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
+use crate::mounts::{expect_mounted, note_mounts};
+use crate::on_disk::record::{Hidden, Record};
 use crate::options::Options;
 
 /// The opened data directories.
@@ -143,88 +145,6 @@ impl DataDirs {
             {
                 tracing::warn!(%error, "parts of a chunk that is elsewhere stay; the next start tries again");
             }
-        }
-    }
-}
-
-/// A longer file was not written by the hold.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// A data directory whose disk is not mounted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AwayDir {
-    /// The data directory.
-    pub dir: PathBuf,
-    /// The mount point of its disk.
-    pub mount: PathBuf,
-}
-
-/// The mount point of each data directory.
-type Mounts = BTreeMap<PathBuf, PathBuf>;
-
-/// Returns the data directories in the options whose disks are not mounted.
-pub fn away_dirs(options: &Options) -> Vec<AwayDir> {
-    let dirs = || options.data_dirs.iter().filter_map(|dir| std::path::absolute(&dir.path).ok());
-    let noted = dirs().filter_map(|dir| Disk::open_existing(&dir).ok()).map(|disk| read_mounts(&disk));
-    let noted: Mounts = noted.flatten().collect();
-    let has_catalogue = |dir: &Path| {
-        let disk = Disk::open_existing(dir);
-        disk.is_ok_and(|disk| disk.stat(Path::new(layout::CATALOGUE)).is_ok())
-    };
-    let away = dirs().filter_map(|dir| Some(AwayDir { mount: noted.get(&dir)?.clone(), dir }));
-    let is_mounted = |mount: &Path| mount_point(mount).is_ok_and(|point| point == mount);
-    away.filter(|away| !has_catalogue(&away.dir) && !is_mounted(&away.mount)).collect()
-}
-
-/// Records the mount points of all the hold's directories in each of them.
-fn note_mounts(disks: &[Disk]) {
-    let root = Path::new("/");
-    let here = disks.iter().filter_map(|disk| Some((disk.root().to_owned(), mount_point(disk.root()).ok()?)));
-    let here: Mounts = here.collect();
-    for disk in disks.iter().filter(|_| disks.len() > 1) {
-        let before = read_mounts(disk);
-        let mut after = before.clone();
-        after.extend(here.clone());
-        after.retain(|_, mount| mount != root);
-        if after != before {
-            // If this fails, the next start tries again.
-            let _unwritten = disk.publish_file(Path::new(layout::MOUNTS), mounts_text(&after).as_bytes());
-        }
-    }
-}
-
-fn read_mounts(disk: &Disk) -> Mounts {
-    let text = read_text(disk, Path::new(layout::MOUNTS), FILE_BYTES_MAX);
-    let pairs = text.lines().filter_map(|line| line.split_once('\t'));
-    pairs.map(|(dir, mount)| (dir.into(), mount.into())).collect()
-}
-
-/// Returns one line for each directory. A path with a tab or a newline is left out, so that directory is not
-/// protected.
-fn mounts_text(mounts: &Mounts) -> String {
-    let plain = |path: &Path| path.to_str().filter(|path| !path.contains(['\t', '\n'])).map(str::to_owned);
-    let lines =
-        mounts.iter().filter_map(|(dir, mount)| Some(format!("{}\t{}\n", plain(dir)?, plain(mount)?)));
-    lines.collect()
-}
-
-/// Checks that all disks are mounted, because opening a directory writes to it.
-///
-/// # Errors
-/// Returns `Missing` with the first directory that is not mounted.
-fn expect_mounted(options: &Options) -> Result<()> {
-    match away_dirs(options).first() {
-        None => Ok(()),
-        Some(AwayDir { dir, mount }) => {
-            let (dir, mount) = (dir.display(), mount.display());
-            Err(Error::new(
-                ErrorKind::Missing,
-                format!(
-                    "the disk of the data directory {dir} is not mounted at {mount}: mount it; to begin anew without it, make the \
-                     directory {dir}/{}",
-                    layout::CATALOGUE
-                ),
-            ))
         }
     }
 }

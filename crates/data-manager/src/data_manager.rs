@@ -2,6 +2,9 @@
 //!
 //! Most calls only read or change what is in memory. Slow work runs in the background, in `TasksManager`.
 
+mod leasing;
+mod waiting;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,8 +16,8 @@ use tokio::sync::Semaphore;
 
 use crate::assignment::{Assignment, Priority};
 use crate::catalogue::chunk_ref::ChunkRef;
-use crate::catalogue::ready_chunks::RangeView;
-use crate::catalogue::{DataCatalogue, State, Wakeup, Wanted, sorted};
+use crate::catalogue::snapshot::RangeView;
+use crate::catalogue::{DataCatalogue, State, Wakeup, Wanted};
 use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DataChunkRef, DatasetId, hex_id};
 use crate::data_dir::dataset_names::DatasetNames;
 use crate::data_dir::publisher::Publisher;
@@ -22,19 +25,17 @@ use crate::data_dir::{Access, OpenDir, recheck, verification};
 use crate::data_dirs::DataDirs;
 use crate::data_source::DataSource;
 use crate::download::bandwidth::Bandwidth;
-use crate::download::job::Shared;
 use crate::download::scheduler::RequestScheduler;
+use crate::download::shared::Shared;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Watch;
 use crate::file_spec::{CheckedChunk, checked_chunk};
 use crate::options::{Limits, Options};
+use crate::sorted::sorted;
 use crate::sources::Sources;
 use crate::status::{ChunkProgress, ChunkStatus, DataDirStatus, PinStatus, SourceStatus, Totals};
 use crate::tasks::{LoopWork, TasksManager};
 use crate::verify::{self, Verification, Verify};
-
-mod leasing;
-mod waiting;
 
 /// Removals that may move or delete files at the same time. This is enough to keep a disk busy.
 const REMOVALS_ON_DISK_MAX: usize = 4;

@@ -25,9 +25,10 @@ use serde_json::Value;
 
 use crate::data_chunk::{ChunkId, DataChunk, hex_id, id_text};
 use crate::dataset::Dataset;
-use crate::file_spec::shown;
-pub use crate::file_spec::{FILES_MAX, check_file_name};
 use crate::suggestion::nearest;
+use crate::text::shown;
+
+pub use crate::file_name::{FILES_MAX, check_file_name};
 
 /// The longest input, in bytes. It has fewer than [`CHUNKS_MAX`] chunks, however short they are.
 pub const INPUT_BYTES_MAX: usize = 64 << 20;

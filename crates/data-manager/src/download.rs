@@ -4,9 +4,12 @@ pub(crate) mod bandwidth;
 pub(crate) mod fetch;
 pub(crate) mod job;
 pub(crate) mod part_map;
-pub(crate) mod range;
+pub(crate) mod plan;
+pub(crate) mod range_writer;
 pub(crate) mod scheduler;
+pub(crate) mod shared;
 pub(crate) mod staging;
+pub(crate) mod throughput;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,9 +21,9 @@ use crate::data_source::SourceErrorKind;
 use crate::digest::{segment_count, segment_range};
 use crate::download::fetch::fetch_run;
 use crate::download::job::{Job, StagedFile};
-use crate::download::range::FilePlan;
+use crate::download::plan::FilePlan;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
-use crate::tasks::blocking;
+use crate::pool::blocking;
 
 /// The most requests of one chunk, including those that wait. With more, none would start earlier.
 const RUNS_MAX: usize = 64;

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::backoff::{doubled, share};
 use crate::data_source::{SourceError, SourceErrorKind};
-use crate::download::scheduler::health::{doubled, share};
 use crate::status::FailureKind;
 
 /// The result of a step of a download.

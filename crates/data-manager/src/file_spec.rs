@@ -9,6 +9,8 @@ use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DatasetId, hex_id};
 use crate::data_source::redacted;
 use crate::digest::{Algorithm, Sum, parse_hex_digest};
 use crate::error::{Error, ErrorKind, Result};
+use crate::file_name::{check_file_name, check_file_names};
+use crate::text::{parse_digits, shown};
 
 /// The longest URL, in bytes. Presigned URLs with session tokens reach about 4 KiB.
 pub(crate) const URL_BYTES_MAX: usize = 16 << 10;
@@ -142,11 +144,6 @@ fn set_once<T>(slot: &mut Option<T>, key: &str, value: Option<T>) -> std::result
     Ok(())
 }
 
-/// Parses digits only. The standard parser accepts a sign too.
-pub(crate) fn parse_digits(text: &str) -> Option<u64> {
-    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
-}
-
 /// Error messages leave out the text, because credentials can only be removed from a valid URL.
 fn parse_place(text: &str) -> std::result::Result<Url, String> {
     if text.is_empty() {
@@ -180,87 +177,6 @@ fn parse_path(text: &str) -> std::result::Result<Url, String> {
     Url::from_file_path(path).map_err(|()| format!("its path cannot be written as a URL: {ADVICE}"))
 }
 
-/// The most files in a chunk.
-pub const FILES_MAX: usize = 64;
-/// The longest file name, in bytes.
-pub(crate) const NAME_BYTES_MAX: usize = 128;
-
-/// The most characters of an invalid name that are shown in a message.
-const SHOWN_CHARACTERS_MAX: usize = 64;
-/// Names that the hold itself uses in these directories, alone or with an extension.
-const OURS: [&str; 2] = [crate::data_dir::layout::MANIFEST, crate::data_dir::layout::PARTS];
-
-/// Checks the names of all files of a chunk. The error has the first invalid name and the rule that it
-/// breaks.
-pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> std::result::Result<(), String> {
-    let mut seen: arrayvec::ArrayVec<&str, FILES_MAX> = arrayvec::ArrayVec::new();
-    for name in names {
-        check_file_name(name)?;
-        if let Some(other) = seen.iter().find(|other| other.eq_ignore_ascii_case(name)) {
-            let rule = "is the same file on a disk that ignores upper and lower case";
-            return Err(format!("file name {} {rule} as {}", shown(name), shown(other)));
-        }
-        if seen.try_push(name).is_err() {
-            return Err(format!("a chunk has at most {FILES_MAX} files; {} is one more", shown(name)));
-        }
-    }
-    if seen.is_empty() {
-        return Err("a chunk has at least one file".to_string());
-    }
-    Ok(())
-}
-
-/// Checks a single file name.
-///
-/// # Errors
-/// Returns the name and the rule that it breaks.
-pub fn check_file_name(name: &str) -> std::result::Result<(), String> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let stem = name.split('.').next().unwrap_or(name);
-    let rules = [
-        (name.is_empty(), "is empty"),
-        (name.len() > NAME_BYTES_MAX, "has more than 128 bytes"),
-        (!name.bytes().all(is_plain), "has a character that is not one of A-Z a-z 0-9 . _ -"),
-        (name.starts_with('.'), "begins with a dot"),
-        (name.ends_with('.'), "ends with a dot"),
-        (
-            OURS.iter().any(|ours| is_or_extends(name, ours)),
-            "is kept for our own files (_chunk.json, _parts)",
-        ),
-        (is_device(stem), "is a device on Windows"),
-    ];
-    match rules.into_iter().find(|(is_broken, _)| *is_broken) {
-        Some((_, rule)) => Err(format!("file name {} {rule}", shown(name))),
-        None => Ok(()),
-    }
-}
-
-/// Prepares text from outside for a message: escaped, quoted and shortened.
-pub(crate) fn shown(text: &str) -> String {
-    let mut escaped = text.escape_debug();
-    let cut: String = escaped.by_ref().take(SHOWN_CHARACTERS_MAX).collect();
-    let more = if escaped.next().is_some() { "..." } else { "" };
-    format!("\"{cut}{more}\"")
-}
-
-/// Returns whether `name` is `ours`, or `ours` with an extension. Case is ignored.
-fn is_or_extends(name: &str, ours: &str) -> bool {
-    name.split_at_checked(ours.len()).is_some_and(|(head, tail)| {
-        head.eq_ignore_ascii_case(ours) && (tail.is_empty() || tail.starts_with('.'))
-    })
-}
-
-fn is_device(stem: &str) -> bool {
-    let is_one_of = |name: &str, devices: &[&str]| devices.iter().any(|one| name.eq_ignore_ascii_case(one));
-    let port = stem.strip_suffix(|last| matches!(last, '1'..='9'));
-    is_one_of(stem, &["CON", "PRN", "AUX", "NUL"])
-        || port.is_some_and(|kind| is_one_of(kind, &["COM", "LPT"]))
-}
-
 #[cfg(test)]
 #[path = "../tests/unit/file_spec.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "../tests/unit/file_name.rs"]
-mod file_name_tests;

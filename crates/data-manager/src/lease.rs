@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::catalogue::leases::milliseconds;
 use crate::data_chunk::ChunkId;
-use crate::file_spec::shown;
+use crate::milliseconds::milliseconds;
+use crate::text::shown;
 
 /// The most leases at one time: enough for several per query engine.
 pub const LEASES_MAX: usize = 1_024;

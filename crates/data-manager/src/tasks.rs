@@ -9,14 +9,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
-use tokio::sync::SetOnce;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 
+use crate::cancel::Cancel;
 use crate::catalogue::{Action, Intent, Wakeup};
 use crate::data_dir::publisher::{Publisher, Target, Work};
-use crate::download::job::Shared;
+use crate::download::shared::Shared;
 use crate::error::{Error, Result};
+use crate::pool::blocking;
 use crate::sync::lock;
 
 /// While downloads start, the free space is read again after this time.
@@ -266,38 +267,5 @@ async fn rest(targets: &[Target]) {
         // An error means that the publisher has already ended.
         drop(target.publisher.send(Work::Compact(reply)).await);
         drop(rested.await);
-    }
-}
-
-/// Runs work that may block on a disk or use a core for milliseconds.
-///
-/// If the runtime has several threads, the others take over the remaining tasks. A single thread runs everything
-/// in turn, as simulations need it.
-pub(crate) fn blocking<R>(work: impl FnOnce() -> R) -> R {
-    let runtime = Handle::try_current();
-    if runtime.is_ok_and(|runtime| runtime.runtime_flavor() != RuntimeFlavor::CurrentThread) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
-    }
-}
-
-/// A flag that tells a running task to stop. Each of its clones can set it, and none can reset it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Cancel(Arc<SetOnce<()>>);
-
-impl Cancel {
-    pub(crate) fn cancel(&self) {
-        // An error means that the flag was set before.
-        drop(self.0.set(()));
-    }
-
-    pub(crate) fn is_cancelled(&self) -> bool {
-        self.0.initialized()
-    }
-
-    /// Waits until the flag is set.
-    pub(crate) async fn cancelled(&self) {
-        self.0.wait().await;
     }
 }

@@ -37,6 +37,16 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the one lock around the state",
     },
     Allowed {
+        file: "crates/data-manager/src/catalogue/wakeup.rs",
+        kinds: &[Locks],
+        reason: "dropped pins wake the loop without a lock",
+    },
+    Allowed {
+        file: "crates/data-manager/src/catalogue/progress.rs",
+        kinds: &[Locks],
+        reason: "the counters of one download, for display",
+    },
+    Allowed {
         file: "crates/data-manager/src/catalogue/leases.rs",
         kinds: &[Locks],
         reason: "how a change of a lease ended, set once and read by whoever waits for it",
@@ -59,7 +69,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/data-manager/src/download/job.rs",
         kinds: &[Locks],
-        reason: "lost places and open requests of one download, the plans of its files, and counters for display",
+        reason: "lost places and open requests of one download, and the plans of its files",
     },
     Allowed {
         file: "crates/data-manager/src/download/scheduler.rs",
@@ -72,7 +82,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "numbers for names set aside, given out without a lock; damage that nobody was told of",
     },
     Allowed {
-        file: "crates/data-manager/src/catalogue/ready_chunks.rs",
+        file: "crates/data-manager/src/catalogue/snapshot.rs",
         kinds: &[Locks],
         reason: "the cell through which a snapshot is published",
     },

@@ -4,13 +4,16 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use crate::catalogue::action::{Action, Intent};
+use crate::catalogue::effects::Effects;
 use crate::catalogue::entry::{Actual, Entry, Fault, HiddenCopy, Wanted};
 use crate::catalogue::leases::Leases;
-use crate::catalogue::state::{Action, Effects, Intent, State, sorted};
+use crate::catalogue::state::State;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::{Hidden, Record};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
+use crate::on_disk::record::{Hidden, Record};
+use crate::sorted::sorted;
 
 /// The shortest time between two checks of the chunks that are away.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);

@@ -9,10 +9,10 @@ use arrayvec::ArrayString;
 use hashbrown::HashMap;
 use host::Clock;
 
-use crate::catalogue::Wakeup;
+use crate::catalogue::wakeup::Wakeup;
 use crate::data_chunk::{BlockRange, ChunkId, DataChunkRef, DatasetId, hex_id};
-use crate::data_dir::index::Record;
-use crate::data_dir::layout;
+use crate::on_disk::layout;
+use crate::on_disk::record::Record;
 use crate::sync::atomic::{AtomicU32, Ordering};
 
 /// References to a visible chunk that are not pins: one in the catalogue, and one in the current index.

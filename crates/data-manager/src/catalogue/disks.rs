@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use crate::catalogue::state::Effects;
+use crate::catalogue::effects::Effects;
 use crate::event::Event;
 use crate::options::FREE_BYTES_MIN;
 use crate::status::DataDirStatus;

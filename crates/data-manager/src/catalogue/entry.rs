@@ -5,15 +5,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::assignment::Priority;
+use crate::cancel::Cancel;
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::next::{Turn, UNKNOWN_BYTES};
+use crate::catalogue::progress::StagingProgress;
+use crate::catalogue::queue::{Turn, UNKNOWN_BYTES};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
-use crate::data_dir::index::{Hidden, Record};
-use crate::download::job::StagingProgress;
 use crate::download_error::DownloadError;
-use crate::error::{Error, ErrorKind, Result};
 use crate::file_spec::CheckedChunk;
-use crate::tasks::Cancel;
+use crate::on_disk::record::{Hidden, Record};
 
 /// A chunk that is wanted, with its priority.
 #[derive(Debug, Clone)]
@@ -207,49 +206,4 @@ impl fmt::Display for Content {
         let Content { dataset_id, block_range: BlockRange { start, end }, names } = self;
         write!(f, "blocks {start}..{end} of dataset {} with files {names}", hex_id(dataset_id))
     }
-}
-
-/// Checks that everything except the URLs is the same, because an id stands for immutable content.
-pub(super) fn same_content(id: &ChunkId, here: &Content, asked: &Content) -> Result<()> {
-    if here == asked {
-        return Ok(());
-    }
-    Err(conflict(id, &format!("is known here as {here}, and was asked for as {asked}: {NEW_ID}")))
-}
-
-/// Checks that the size of the requested chunk is that of the chunk on disk. Only possible if the descriptor
-/// has the size of every file.
-pub(super) fn same_bytes(id: &ChunkId, here: u64, asked: &Wanted) -> Result<()> {
-    match asked.bytes() {
-        Some(bytes) if bytes != here => {
-            Err(conflict(id, &format!("is here with {here} bytes, and was asked for with {bytes}: {NEW_ID}")))
-        }
-        _ => Ok(()),
-    }
-}
-
-const NEW_ID: &str = "an id names immutable content, so give the new content an id of its own";
-
-fn conflict(id: &ChunkId, what: &str) -> Error {
-    Error::new(ErrorKind::Conflict, format!("chunk {} {what}", hex_id(id)))
-}
-
-/// Checks that two descriptors of a chunk do not contradict each other. Their URLs may differ, and one may
-/// lack sizes and digests that the other has, but those in both must be equal.
-pub(super) fn same_files(id: &ChunkId, here: &CheckedChunk, asked: &CheckedChunk) -> Result<()> {
-    fn differ<T: PartialEq>(here: Option<T>, asked: Option<T>) -> bool {
-        here.zip(asked).is_some_and(|(here, asked)| here != asked)
-    }
-    let other = here.files.iter().zip(&asked.files).find(|(here, asked)| {
-        differ(here.size, asked.size)
-            || differ(here.sha256, asked.sha256)
-            || (here.algorithm() == asked.algorithm() && differ(here.sum, asked.sum))
-    });
-    let Some((file, _)) = other else { return Ok(()) };
-    let what = format!(
-        "was asked for before with another length or digest of {}: an id names immutable content; if what was asked for \
-         before was wrong, delete the chunk first",
-        file.name
-    );
-    Err(conflict(id, &what))
 }

@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::catalogue::chunk_ref::ChunkRef;
-use crate::catalogue::entry::{Actual, Entry};
-use crate::catalogue::state::{Effects, State, sorted};
-use crate::data_chunk::{ChunkId, hex_id};
-use crate::data_dir::lease_file;
+use crate::data_chunk::ChunkId;
 use crate::error::{Error, ErrorKind, Result};
-use crate::event::Event;
-use crate::lease::{LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, Lease, LeaseRecord, LeaseStatus};
+use crate::lease::{LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, Lease, LeaseRecord};
+use crate::milliseconds::milliseconds;
+use crate::on_disk::lease_document;
+use crate::sorted::sorted;
 
 /// The time between two attempts to remove a lease's file.
 const END_RETRY: Duration = Duration::from_secs(30);
@@ -57,7 +55,7 @@ pub(crate) struct Loaded {
 /// All leases.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    known: BTreeMap<Arc<str>, Held>,
+    pub(super) known: BTreeMap<Arc<str>, Held>,
     /// The names of the leases that hold each chunk. Unreadable leases are not included.
     by_chunk: HashMap<ChunkId, Vec<Arc<str>>>,
     /// The data directories with unreadable leases. Nothing is removed from them.
@@ -67,12 +65,12 @@ pub(crate) struct Leases {
 }
 
 #[derive(Debug)]
-struct Held {
-    record: LeaseRecord,
-    dirs: Vec<u16>,
-    ends_at: Duration,
+pub(super) struct Held {
+    pub(super) record: LeaseRecord,
+    pub(super) dirs: Vec<u16>,
+    pub(super) ends_at: Duration,
     phase: Phase,
-    damage: Option<String>,
+    pub(super) damage: Option<String>,
 }
 
 #[derive(Debug)]
@@ -292,7 +290,7 @@ impl Leases {
 
     /// Begins to write the file of a lease, for the first time if `is_new`.
     fn write(&mut self, name: &str, is_new: bool) -> Result<LeaseChange> {
-        let bytes = self.known.get(name).map(|held| lease_file::encode(&held.record).into());
+        let bytes = self.known.get(name).map(|held| lease_document::encode(&held.record).into());
         self.begin(name, bytes.as_ref(), |pending| Phase::Writing { pending, is_new })
     }
 
@@ -365,80 +363,6 @@ fn missing(name: &str) -> Error {
 
 fn busy(name: &str) -> Error {
     Error::new(ErrorKind::Conflict, format!("the lease {name} is just being written: try again"))
-}
-
-impl State {
-    /// Takes a lease on pinned chunks. Their pins keep them here until the lease is written.
-    pub(crate) fn take_lease(
-        &mut self,
-        names: (&str, &str),
-        chunks: &[ChunkRef],
-        lifetime: Duration,
-        at: Moment,
-    ) -> Result<LeaseChange> {
-        if let Some(stranger) = chunks.iter().find(|chunk| !self.is_ours(chunk)) {
-            let message = format!("chunk {} is not one of this hold's", hex_id(&stranger.id()));
-            return Err(Error::new(ErrorKind::Missing, message));
-        }
-        let ids = sorted(chunks.iter().map(ChunkRef::id));
-        let dirs = sorted(chunks.iter().map(|chunk| chunk.ready_chunk().dir()));
-        self.leases.take(names, (ids, dirs), lifetime, at)
-    }
-
-    /// Returns whether a pinned chunk belongs to this catalogue, as a ready or a hidden chunk.
-    fn is_ours(&self, chunk: &ChunkRef) -> bool {
-        let ready_chunk = chunk.ready_chunk();
-        match self.entries.get(&ready_chunk.id).and_then(|entry| entry.copy.as_ref()) {
-            Some(copy) => std::ptr::eq(copy.held.as_ptr(), Arc::as_ptr(ready_chunk)),
-            None => self.ready_chunks.get(&ready_chunk.id).is_some_and(|held| Arc::ptr_eq(held, ready_chunk)),
-        }
-    }
-
-    /// Records that a data directory has written or removed a lease's file, or failed to.
-    pub(crate) fn lease_noted(
-        &mut self,
-        work: &LeaseWork,
-        result: std::result::Result<(), (ErrorKind, String)>,
-        effects: &mut Effects,
-    ) {
-        if let Some(ended) = self.leases.noted(work, result, effects.now) {
-            effects.events.push(Event::LeaseEnded(ended.to_string()));
-            self.collect_unpinned();
-        }
-        effects.is_news = true;
-        effects.wakes = true;
-    }
-
-    /// Returns all leases, with the chunks that each keeps from removal.
-    pub(crate) fn lease_statuses(&self, at: Moment) -> Vec<LeaseStatus> {
-        let hidden_bytes = |id: &ChunkId| match self.entries.get(id) {
-            Some(Entry { actual: Actual::Retired { .. }, copy: Some(copy), .. }) => {
-                Some((copy.record.dir, copy.record.bytes))
-            }
-            _ => None,
-        };
-        let status = |held: &Held| {
-            let held_back: Vec<u64> = if held.damage.is_some() {
-                let all = self.entries.keys().filter_map(hidden_bytes);
-                all.filter(|(dir, _)| held.dirs.contains(dir)).map(|(_, bytes)| bytes).collect()
-            } else {
-                held.record.chunks.iter().filter_map(hidden_bytes).map(|(_, bytes)| bytes).collect()
-            };
-            LeaseStatus {
-                lease: held.record.lease(),
-                age: Duration::from_millis(at.wall_ms.saturating_sub(held.record.taken_ms)),
-                ends_in: held.ends_at.saturating_sub(at.now),
-                held_back_chunks: u64::try_from(held_back.len()).unwrap_or(u64::MAX),
-                held_back_bytes: held_back.into_iter().fold(0, u64::saturating_add),
-                damage: held.damage.clone(),
-            }
-        };
-        self.leases.known.values().map(status).collect()
-    }
-}
-
-pub(crate) fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -1,20 +1,20 @@
 //! Decides what the loop starts next, and when it asks again. Pure.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::assignment::Priority;
+use crate::cancel::Cancel;
+use crate::catalogue::action::{Action, Intent, Order, Removal};
 use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::away::is_held;
+use crate::catalogue::effects::Effects;
 use crate::catalogue::entry::{Actual, Entry, Staged};
-use crate::catalogue::leases::milliseconds;
-use crate::catalogue::state::{Action, Effects, Intent, Removal, State, sorted};
+use crate::catalogue::progress::StagingProgress;
+use crate::catalogue::state::State;
 use crate::data_chunk::ChunkId;
-use crate::download::job::{Order, StagingProgress};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
-use crate::tasks::Cancel;
+use crate::sorted::sorted;
 
 /// The most removals at once. Most of them wait for a sync, which they share.
 const REMOVING_MAX: usize = 128;
@@ -240,138 +240,5 @@ impl State {
                 self.discard_found(id, staged, now);
             }
         }
-    }
-}
-
-/// One second of waiting counts as much as being this many bytes shorter, so that large chunks do not wait
-/// forever.
-const AGEING_BYTES_PER_SECOND: u64 = 8 << 20;
-
-/// The size that is assumed for a chunk of unknown size.
-pub(crate) const UNKNOWN_BYTES: u64 = 64 << 20;
-
-/// A position in the queue: higher priority first, then the chunk that would be complete first. The smallest
-/// value is next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Turn {
-    priority_reversed: i32,
-    due_ms: u64,
-    id: ChunkId,
-}
-
-impl Turn {
-    /// Returns the position of a chunk that was requested at `arrived` and has `bytes` left to download.
-    ///
-    /// The position never changes, because it is the arrival time plus the size, converted to a time. This
-    /// gives the same order as if all waiting chunks aged at the same rate.
-    pub(crate) fn new(priority: Priority, arrived: Duration, bytes: u64, id: ChunkId) -> Turn {
-        let size_ms = bytes.saturating_mul(1_000) / AGEING_BYTES_PER_SECOND;
-        let due_ms = milliseconds(arrived).saturating_add(size_ms);
-        Turn { priority_reversed: priority.0.saturating_neg(), due_ms, id }
-    }
-}
-
-/// The waiting chunks: those that may start, and those that must wait until a certain time.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    due: BTreeSet<Turn>,
-    later: BTreeSet<(Duration, Turn)>,
-}
-
-impl Queue {
-    /// Adds a chunk that may start at `not_before`.
-    pub(crate) fn push(&mut self, turn: Turn, not_before: Duration, now: Duration) {
-        if not_before <= now {
-            self.due.insert(turn);
-        } else {
-            self.later.insert((not_before, turn));
-        }
-    }
-
-    /// Removes a chunk. `not_before` must have the value that the chunk was added with.
-    pub(crate) fn remove(&mut self, turn: Turn, not_before: Duration) {
-        if !self.due.remove(&turn) {
-            self.later.remove(&(not_before, turn));
-        }
-    }
-
-    /// Removes and returns the next chunk.
-    pub(crate) fn pop(&mut self, now: Duration) -> Option<ChunkId> {
-        self.ripen(now);
-        self.due.pop_first().map(|turn| turn.id)
-    }
-
-    /// Removes and returns the last of the chunks with the highest priority.
-    pub(crate) fn pop_last(&mut self, now: Duration) -> Option<ChunkId> {
-        self.ripen(now);
-        let end = Turn { due_ms: u64::MAX, id: [u8::MAX; 32], ..*self.due.first()? };
-        let turn = *self.due.range(..=end).next_back()?;
-        self.due.remove(&turn);
-        Some(turn.id)
-    }
-
-    fn ripen(&mut self, now: Duration) {
-        while self.next_time().is_some_and(|at| at <= now)
-            && let Some((_, turn)) = self.later.pop_first()
-        {
-            self.due.insert(turn);
-        }
-    }
-
-    /// Returns the time when the next of the chunks that must wait may start.
-    pub(crate) fn next_time(&self) -> Option<Duration> {
-        self.later.first().map(|&(at, _)| at)
-    }
-
-    /// Returns the number of waiting chunks.
-    pub(crate) fn len(&self) -> usize {
-        self.due.len() + self.later.len()
-    }
-}
-
-#[cfg(test)]
-mod queue_tests {
-    use super::*;
-
-    fn turn(priority: i32, arrived_s: u64, bytes: u64, id: u8) -> Turn {
-        Turn::new(Priority(priority), Duration::from_secs(arrived_s), bytes, [id; 32])
-    }
-
-    #[test]
-    fn the_shortest_goes_first_among_equals_and_priority_before_all() {
-        let mut queue = Queue::default();
-        for turn in [turn(0, 0, 900, 1), turn(0, 0, 9 << 30, 2), turn(5, 9, 1 << 40, 3)] {
-            queue.push(turn, Duration::ZERO, Duration::ZERO);
-        }
-        let order: Vec<u8> = std::iter::from_fn(|| queue.pop(Duration::ZERO)).map(|id| id[0]).collect();
-        assert_eq!(order, [3, 1, 2]);
-    }
-
-    #[test]
-    fn a_large_chunk_does_not_starve_behind_small_ones_that_keep_coming() {
-        let mut queue = Queue::default();
-        queue.push(turn(0, 0, 800 << 20, 1), Duration::ZERO, Duration::ZERO);
-        let small = turn(0, 101, 1, 2);
-        queue.push(small, Duration::ZERO, Duration::ZERO);
-        assert_eq!(queue.pop(Duration::ZERO), Some([1; 32]), "100 s of waiting outweigh 800 MiB");
-    }
-
-    #[test]
-    fn a_chunk_that_waits_for_a_time_is_not_given_out_before() {
-        let mut queue = Queue::default();
-        queue.push(turn(0, 0, 1, 1), Duration::from_secs(5), Duration::ZERO);
-        assert_eq!(queue.pop(Duration::from_secs(4)), None);
-        assert_eq!(queue.next_time(), Some(Duration::from_secs(5)));
-        assert_eq!(queue.pop(Duration::from_secs(5)), Some([1; 32]));
-    }
-
-    #[test]
-    fn the_last_one_is_taken_among_those_of_the_highest_priority() {
-        let mut queue = Queue::default();
-        for turn in [turn(1, 0, 5 << 30, 1), turn(1, 0, 9 << 30, 2), turn(0, 0, 20 << 30, 3)] {
-            queue.push(turn, Duration::ZERO, Duration::ZERO);
-        }
-        let order: Vec<u8> = std::iter::from_fn(|| queue.pop_last(Duration::ZERO)).map(|id| id[0]).collect();
-        assert_eq!(order, [2, 1, 3]);
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use host::Clock;
 
+use crate::cancel::Cancel;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::entry::{Actual, Entry, Wanted};
 use crate::catalogue::state::State;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
-use crate::data_dir::index::{Hidden, Record};
 use crate::data_source::redacted;
+use crate::on_disk::record::{Hidden, Record};
 use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinStatus, Totals};
-use crate::tasks::Cancel;
 
 impl State {
     /// Returns the status of the chunks that are not ready and match `which`, without their leases.

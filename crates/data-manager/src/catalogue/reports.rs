@@ -3,12 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use crate::catalogue::action::{Intent, Removal};
+use crate::catalogue::effects::Effects;
 use crate::catalogue::entry::{Actual, Content, Entry, Staged};
-use crate::catalogue::state::{Effects, Intent, Removal, State};
+use crate::catalogue::state::State;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::{Hidden, Record};
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::event::Event;
+use crate::on_disk::record::{Hidden, Record};
 
 /// The time between two attempts to remove a chunk.
 const REMOVAL_RETRY: Duration = Duration::from_secs(30);

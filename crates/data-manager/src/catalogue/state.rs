@@ -8,22 +8,22 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::assignment::Dropping;
+use crate::catalogue::action::Intent;
+use crate::catalogue::agreement::{same_bytes, same_content, same_files};
 use crate::catalogue::assignment_progress::AssignmentProgress;
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::disks::Disks;
-use crate::catalogue::entry::{
-    Actual, Content, Entry, Fault, HiddenCopy, Staged, Wanted, same_bytes, same_content, same_files,
-};
-use crate::catalogue::leases::{LeaseWork, Leases};
-use crate::catalogue::next::Queue;
+use crate::catalogue::effects::Effects;
+use crate::catalogue::entry::{Actual, Content, Entry, Fault, HiddenCopy, Staged, Wanted};
+use crate::catalogue::leases::Leases;
+use crate::catalogue::queue::Queue;
 use crate::catalogue::ready_chunks::ReadyChunks;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::{Hidden, Record};
-use crate::download::job::Order;
 use crate::error::Result;
 use crate::event::Event;
+use crate::on_disk::record::{Hidden, Record};
+use crate::sorted::sorted;
 use crate::status::Totals;
-use crate::tasks::Cancel;
 
 /// The desired and the actual state of every chunk.
 ///
@@ -417,67 +417,6 @@ impl State {
         self.last_task += 1;
         self.last_task
     }
-}
-
-/// Returns the items sorted, each once. Ids from a hash table need this, because their order there is random.
-pub(crate) fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
-    let mut items: Vec<T> = items.collect();
-    items.sort_unstable();
-    items.dedup();
-    items
-}
-
-/// Collected while the state changes, and carried out after the lock is released.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
-    /// The time of the change, since the hold was opened.
-    pub(crate) now: Duration,
-    pub(crate) events: Vec<Event>,
-    /// Downloads to stop.
-    pub(crate) cancels: Vec<Cancel>,
-    /// The catalogue's own references to chunks that were hidden. They are dropped without the lock, because
-    /// the drop of the last reference wakes the loop.
-    pub(crate) released: Vec<Arc<ReadyChunk>>,
-    /// Whether the loop has new work.
-    pub(crate) wakes: bool,
-    /// Whether waiting callers must check again although there is no event.
-    pub(crate) is_news: bool,
-}
-
-/// A task for the loop to start.
-#[derive(Debug)]
-pub(crate) enum Action {
-    /// Download and publish a chunk.
-    Download(Order),
-    /// Move the directory of a hidden, unpinned chunk away, and delete it or keep it in quarantine.
-    Remove(Removal),
-    /// Delete staged parts that are no longer wanted.
-    Discard { task: u64, id: ChunkId, dir: u16 },
-    /// Make intents durable, in this order.
-    Note(Vec<Intent>),
-    /// Write or remove the file of a lease.
-    Lease(LeaseWork),
-    /// Check whether chunks that were away are back.
-    Look(Vec<HiddenCopy>),
-}
-
-/// A removal to run.
-#[derive(Debug)]
-pub(crate) struct Removal {
-    pub(crate) task: u64,
-    pub(crate) record: Record,
-    /// A damaged chunk is kept in quarantine.
-    pub(crate) why: Hidden,
-    /// Other data directories, from which the chunk is deleted too, because somebody may have put a copy there.
-    pub(crate) elsewhere: Vec<u16>,
-}
-
-/// A decision that must survive a crash.
-#[derive(Debug, Clone)]
-pub(crate) struct Intent {
-    pub(crate) record: Record,
-    /// Why the chunk is hidden. `None` if it was hidden and is shown again.
-    pub(crate) hidden: Option<Hidden>,
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@ use std::sync::Mutex;
 use host::{Disk, if_there};
 
 use crate::data_chunk::{DatasetId, dataset_id};
-use crate::data_dir::{layout, read_text};
+use crate::data_dir::reading::read_text;
 use crate::dataset::Dataset;
+use crate::on_disk::layout;
 use crate::sync::lock;
 
 /// The most names that are stored.

@@ -8,7 +8,7 @@ use std::path::Path;
 use host::Disk;
 
 use crate::data_chunk::{ChunkId, hex_id};
-use crate::data_dir::layout;
+use crate::on_disk::layout;
 
 /// The ids in one data directory. Only its publisher changes them.
 ///

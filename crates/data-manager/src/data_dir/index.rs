@@ -3,7 +3,9 @@
 //! It consists of a snapshot and a journal. The journal promises a chunk before it is published, so a
 //! promised chunk counts only if its directory exists.
 
+mod fields;
 pub(crate) mod journal;
+mod orphaned;
 pub(crate) mod snapshot;
 
 use std::borrow::Borrow;
@@ -16,12 +18,16 @@ use hashbrown::HashMap;
 use host::{Disk, File, Kind, if_there};
 
 use crate::catalogue::chunk_ref::{Places, ReadyChunk};
-use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
+use crate::data_chunk::ChunkId;
+use crate::data_dir::aside;
 use crate::data_dir::index::journal::{
     JournalEntry, begun_len, decode_journal, journal_generation, journal_header, journal_record,
 };
 use crate::data_dir::index::snapshot::{IndexSnapshot, SnapshotWriter, write_snapshot};
-use crate::data_dir::{aside, faults, layout, read_uncached};
+use crate::data_dir::reading::read_uncached;
+use crate::faults;
+use crate::on_disk::layout;
+use crate::on_disk::record::{Hidden, Record};
 
 /// The largest snapshot, which is read as a whole. With 64 million chunks it has 4 GiB.
 const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -144,7 +150,7 @@ fn without_snapshot(disk: &Disk, doubt: String) -> io::Result<Contents> {
             journals.push((generation, journal));
         }
     }
-    Ok(Contents { deleted: journal::deletions(journals), doubt: Some(doubt), ..Contents::default() })
+    Ok(Contents { deleted: orphaned::deletions(journals), doubt: Some(doubt), ..Contents::default() })
 }
 
 fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) -> Contents {
@@ -384,59 +390,4 @@ fn remove_other_journals(disk: &Disk, generation: u64) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Returns the names. If the chunk is in another program's layout, a zero byte and its path follow.
-pub(crate) fn joined_text(record: &Record) -> String {
-    match &record.foreign_path {
-        None => record.names.to_string(),
-        Some(path) => format!("{}\0{path}", record.names),
-    }
-}
-
-/// Converts a count or a length. If it does not fit, the result is a number that no reader accepts.
-pub(crate) fn narrow(len: usize) -> u32 {
-    u32::try_from(len).unwrap_or(u32::MAX)
-}
-
-/// What is stored about a published chunk, in memory and in the index. The URLs of its files are only in the
-/// chunk's manifest.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) id: ChunkId,
-    pub(crate) dataset_id: DatasetId,
-    pub(crate) block_range: BlockRange,
-    /// The size of all its files.
-    pub(crate) bytes: u64,
-    /// File names, sorted and joined by `/`.
-    pub(crate) names: Arc<str>,
-    /// The position of its data directory.
-    pub(crate) dir: u16,
-    /// Its number in the order of publication. If two chunks begin at the same block, the one with the higher
-    /// number is used.
-    pub(crate) sequence: u64,
-    /// Its directory, relative to the data directory. Only for a chunk in another program's layout, where it
-    /// does not follow from the fields above.
-    pub(crate) foreign_path: Option<Arc<str>>,
-}
-
-impl Record {
-    /// Returns the chunk's path, relative to its data directory.
-    pub(crate) fn path(&self) -> PathBuf {
-        match &self.foreign_path {
-            Some(path) => PathBuf::from(&**path),
-            None => layout::chunk_path(&self.dataset_id, &self.block_range, &self.id),
-        }
-    }
-}
-
-/// Why a chunk in the index is not visible.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hidden {
-    /// It is to be removed.
-    Unwanted,
-    /// Its bytes were read and differ from what was published. Its directory is to be moved to quarantine.
-    Damaged,
-    /// It was missing or could not be read. It becomes visible again when it is back.
-    Away,
 }

@@ -1,5 +1,4 @@
-//! The file of a lease: a JSON document that ends in its checksum. Each data directory with a chunk of the
-//! lease has one.
+//! Reads, writes and removes the files of leases. Each data directory with a chunk of a lease has one.
 //!
 //! A damaged file is reported and never ignored, because it is unknown which chunks the lease protects.
 
@@ -7,18 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use host::{Disk, Kind, if_there};
-use serde::{Deserialize, Serialize};
 
 use crate::catalogue::Loaded;
-use crate::catalogue::leases::milliseconds;
-use crate::data_chunk::{ChunkId, hex_id, parse_hex_id};
-use crate::data_dir::faults::is_damage;
-use crate::data_dir::{layout, manifest, read_uncached};
-use crate::lease::{
-    LEASE_CHUNKS_MAX, LEASED_CHUNKS_MAX, LEASES_MAX, LIFETIMES, LeaseRecord, check_name, check_owner,
-};
-
-const FORMAT: u32 = 1;
+use crate::data_dir::reading::read_uncached;
+use crate::faults::is_damage;
+use crate::lease::{LEASED_CHUNKS_MAX, LEASES_MAX, LeaseRecord, check_name};
+use crate::on_disk::layout;
+use crate::on_disk::lease_document::decode;
 
 /// The longest file that is read. Each chunk takes a line of 75 bytes.
 const BYTES_MAX: u64 = 8 << 20;
@@ -29,17 +23,6 @@ const SUFFIX: &str = ".json";
 /// The name of a file before it is renamed. One name is enough, because only the publisher writes here.
 const UNPUBLISHED: &str = ".unpublished-0";
 
-#[derive(Serialize, Deserialize)]
-struct Document {
-    format: u32,
-    name: String,
-    owner: String,
-    taken_unix_ms: u64,
-    expires_unix_ms: u64,
-    lifetime_ms: u64,
-    chunks: Vec<String>,
-}
-
 /// Why a lease's file was not written or removed.
 #[derive(Debug)]
 pub(crate) enum LeaseFault {
@@ -47,56 +30,6 @@ pub(crate) enum LeaseFault {
     Refused(io::Error),
     /// A sync failed, so it is unknown what is on the disk.
     Sync(io::Error),
-}
-
-/// Returns the contents of a lease's file.
-pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
-    manifest::encode_with_sum(&Document {
-        format: FORMAT,
-        name: record.name.to_string(),
-        owner: record.owner.clone(),
-        taken_unix_ms: record.taken_ms,
-        expires_unix_ms: record.expires_ms,
-        lifetime_ms: record.lifetime_ms,
-        chunks: record.chunks.iter().map(hex_id).collect(),
-    })
-}
-
-/// Parses a lease's file. The error says what is wrong with it.
-pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
-    manifest::check_sum(bytes)?;
-    let document: Document =
-        serde_json::from_slice(bytes).map_err(|error| format!("it is not a lease's document: {error}"))?;
-    if document.format != FORMAT {
-        return Err(format!("it has format {}, and this program reads format {FORMAT}", document.format));
-    }
-    check_name(&document.name)?;
-    check_owner(&document.owner)?;
-    if document.name != name {
-        return Err("it is the file of another lease".to_string());
-    }
-    if document.lifetime_ms > milliseconds(*LIFETIMES.end()) {
-        return Err("its lifetime is longer than any lease lives".to_string());
-    }
-    if !(1..=LEASE_CHUNKS_MAX).contains(&document.chunks.len()) {
-        return Err(format!(
-            "it names {} chunks, and a lease has 1 to {LEASE_CHUNKS_MAX}",
-            document.chunks.len()
-        ));
-    }
-    let chunks: Option<Vec<ChunkId>> = document.chunks.iter().map(|id| parse_hex_id(id)).collect();
-    let chunks = chunks.ok_or("an id in it is not 64 hex digits")?;
-    if !chunks.is_sorted_by(|left, right| left < right) {
-        return Err("its chunks are not sorted, each once".to_string());
-    }
-    Ok(LeaseRecord {
-        name: document.name.into(),
-        owner: document.owner,
-        taken_ms: document.taken_unix_ms,
-        expires_ms: document.expires_unix_ms,
-        lifetime_ms: document.lifetime_ms,
-        chunks: chunks.into(),
-    })
 }
 
 /// Reads all leases in a data directory, sorted by name. Once the limits of the whole hold are reached, the

@@ -1,6 +1,5 @@
-//! `_chunk.json`: the manifest of a published chunk, next to its files. Other programs may read it too. Like the
-//! file of a lease it ends in its own checksum, which a few lines of script can verify. The checksum is verified
-//! before anything else is read.
+//! `_chunk.json`: the manifest of a published chunk, next to its files. Other programs may read it too. It ends
+//! in its own checksum, which is verified before anything else is read.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -11,11 +10,15 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
-use crate::data_dir::index::Record;
-use crate::data_dir::{faults, layout, read_file};
+use crate::data_dir::reading::read_file;
 use crate::data_source::redacted;
 use crate::digest::{Algorithm, Sum, parse_hex_digest};
-use crate::file_spec::{check_file_names, shown};
+use crate::faults;
+use crate::file_name::check_file_names;
+use crate::on_disk::layout;
+use crate::on_disk::record::Record;
+use crate::on_disk::summed_json::{check_sum, encode_with_sum};
+use crate::text::shown;
 
 /// The first format needs a BLAKE3 digest of every file. It is written whenever all files have one, because
 /// older programs can read it.
@@ -175,37 +178,6 @@ impl DocumentFile {
             self.sha256.as_deref().map(|text| parse_hex_digest(text).ok_or("sha256 is not 64 hex digits"));
         let (sum, sha256) = (sum.map_err(bad)?, sha256.transpose().map_err(bad)?);
         Ok(ManifestFile { name: self.name, size: self.size, sum, sha256, url: self.url })
-    }
-}
-
-/// The bytes around the checksum, which is the last field of the document.
-const CHECK_BEFORE: &[u8] = b",\n  \"check\": \"";
-const CHECK_AFTER: &[u8] = b"\"\n}\n";
-
-/// Returns the document with its checksum, formatted for people. The same document always gives the same
-/// bytes.
-pub(crate) fn encode_with_sum(document: &impl Serialize) -> Vec<u8> {
-    let mut bytes = serde_json::to_vec_pretty(document).expect("numbers, strings and lists become JSON");
-    bytes.truncate(bytes.len().saturating_sub(b"\n}".len()));
-    let sum = crc32fast::hash(&bytes);
-    bytes.extend_from_slice(CHECK_BEFORE);
-    bytes.extend_from_slice(format!("{sum:08x}").as_bytes());
-    bytes.extend_from_slice(CHECK_AFTER);
-    bytes
-}
-
-/// Verifies the checksum. It covers every byte before the comma in front of it, so that other programs can
-/// compute it too.
-pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
-    let not_ours = "it does not end in the field `check`: it is cut off, or another program wrote it";
-    let rest = bytes.strip_suffix(CHECK_AFTER).ok_or(not_ours)?;
-    let (rest, found) = rest.split_last_chunk::<8>().ok_or(not_ours)?;
-    let covered = rest.strip_suffix(CHECK_BEFORE).ok_or(not_ours)?;
-    let sum = format!("{:08x}", crc32fast::hash(covered));
-    if found == sum.as_bytes() {
-        Ok(())
-    } else {
-        Err(format!("its sum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
     }
 }
 

@@ -13,15 +13,18 @@ use tokio::sync::{mpsc, oneshot};
 use crate::catalogue::chunk_ref::ReadyChunk;
 use crate::catalogue::{DataCatalogue, Intent, LeaseWork};
 use crate::data_dir::hidden_names::HiddenNames;
+use crate::data_dir::index::CatalogueFile;
 use crate::data_dir::index::journal::JournalEntry;
-use crate::data_dir::index::{CatalogueFile, Hidden, Record};
 use crate::data_dir::lease_file::{self, LeaseFault};
 use crate::data_dir::manifest::{Manifest, ManifestFile};
-use crate::data_dir::{OpenDir, SINGLE_SYNCS_MAX, faults, layout};
+use crate::data_dir::{OpenDir, SINGLE_SYNCS_MAX};
 use crate::download::job::Job;
 use crate::download_error::{DownloadError, DownloadErrorKind};
 use crate::error::{Error, ErrorKind};
-use crate::tasks::blocking;
+use crate::faults;
+use crate::on_disk::layout;
+use crate::on_disk::record::{Hidden, Record};
+use crate::pool::blocking;
 
 /// The most work that can be queued. After that, callers wait.
 const QUEUE_MAX: usize = 256;

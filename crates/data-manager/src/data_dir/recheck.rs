@@ -10,17 +10,19 @@ use url::Url;
 
 use crate::assignment::Priority;
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::{Fault, HiddenCopy, Wanted, sorted};
+use crate::catalogue::{Fault, HiddenCopy, Wanted};
 use crate::data_chunk::{ChunkId, hex_id};
-use crate::data_dir::index::Record;
+use crate::data_dir::OpenDir;
 use crate::data_dir::manifest::{Manifest, ManifestFile};
 use crate::data_dir::publisher::Target;
+use crate::data_dir::read_back::read_back;
 use crate::data_dir::scan::{self, Candidate, Seen, Walk};
-use crate::data_dir::verification::read_back;
-use crate::data_dir::{OpenDir, faults};
-use crate::download::job::Shared;
+use crate::download::shared::Shared;
+use crate::faults;
 use crate::file_spec::{CheckedChunk, FileSpec};
-use crate::tasks::blocking;
+use crate::on_disk::record::Record;
+use crate::pool::blocking;
+use crate::sorted::sorted;
 
 /// The number of directories that are checked before other tasks get a turn.
 const STEP_DIRECTORIES: usize = 64;

@@ -7,11 +7,11 @@ use host::{Disk, Entry, Kind};
 use sha2::{Digest, Sha256};
 
 use crate::data_chunk::{ChunkId, dataset_id, hex_id};
-use crate::data_dir::faults::{invalid, is_proof};
-use crate::data_dir::index::Record;
-use crate::data_dir::layout::{self, ChunkKey, ForeignChunk, ForeignDataset};
 use crate::data_dir::manifest::Manifest;
-use crate::file_spec::{FILES_MAX, check_file_names};
+use crate::faults::{invalid, is_proof};
+use crate::file_name::{FILES_MAX, check_file_names};
+use crate::on_disk::layout::{self, ChunkKey, ForeignChunk, ForeignDataset};
+use crate::on_disk::record::Record;
 
 /// Our layout has four levels of directories, and the others have fewer.
 const DEPTH_MAX: usize = 4;

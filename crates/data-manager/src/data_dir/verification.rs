@@ -2,22 +2,17 @@
 //! the catalogue, which hides them and downloads them again.
 
 use std::collections::HashSet;
-use std::io;
 use std::sync::Arc;
 
-use host::{Blocks, File};
-use tokio::sync::watch;
-
-use crate::catalogue::{State, sorted};
+use crate::catalogue::State;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::Record;
-use crate::data_dir::manifest::Manifest;
-use crate::data_dir::{OpenDir, faults, recheck, scan};
-use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, file_sum, segment_count, segment_len};
+use crate::data_dir::read_back::{Reading, verify_chunk};
+use crate::data_dir::{OpenDir, recheck};
 use crate::download::bandwidth::Bandwidth;
-use crate::download::job::Shared;
-use crate::tasks::blocking;
-use crate::verify::{Depth, Reporter, Verify, VerifyProgress, VerifyReport};
+use crate::download::shared::Shared;
+use crate::faults;
+use crate::sorted::sorted;
+use crate::verify::{Depth, Reporter, Verify, VerifyReport};
 
 pub(crate) async fn verify(
     shared: Arc<Shared>,
@@ -79,71 +74,4 @@ pub(crate) async fn verify(
     found.damaged.extend(noted.chain(unhealed).filter(|(id, _)| told.insert(*id)));
     // The caller may no longer wait.
     drop(reporter.report.send(found));
-}
-
-/// The settings and the progress of a verification.
-#[derive(Debug, Clone, Copy)]
-struct Reading<'a> {
-    depth: Depth,
-    rate: &'a Bandwidth,
-    progress: &'a watch::Sender<VerifyProgress>,
-}
-
-/// Checks that a chunk has the bytes that were published. Without digests, only the lengths are checked.
-pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result<()> {
-    let (rate, progress) = (Bandwidth::new(None), watch::Sender::default());
-    let reading = Reading { depth: Depth::Digests, rate: &rate, progress: &progress };
-    verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
-}
-
-/// Checks that a chunk is what was published, as thoroughly as `reading` says.
-async fn verify_chunk(
-    data_dir: &OpenDir,
-    record: &Record,
-    reading: Reading<'_>,
-    found: &mut VerifyReport,
-) -> io::Result<()> {
-    blocking(|| scan::check(&data_dir.disk, record))?;
-    if record.foreign_path.is_some() {
-        found.without_digest += 1;
-        return Ok(());
-    }
-    if reading.depth == Depth::Lengths {
-        found.sound += 1;
-        // This allows the hold to be closed in between.
-        tokio::task::yield_now().await;
-        return Ok(());
-    }
-    let manifest = blocking(|| Manifest::read(&data_dir.disk, &record.path()))?;
-    let path = record.path();
-    for file in &manifest.files {
-        let opened = blocking(|| data_dir.disk.open_file(&path.join(&file.name)))?;
-        let algorithm = file.sum.algorithm();
-        let mut sums = Vec::new();
-        for segment in 0..segment_count(file.size) {
-            let bytes = segment_len(segment, file.size);
-            reading.rate.pass(bytes).await;
-            sums.push(blocking(|| hash(&opened, algorithm, segment, file.size))?);
-            found.bytes += bytes;
-            reading.progress.send_modify(|progress| progress.bytes_done += bytes);
-            tokio::task::yield_now().await;
-        }
-        if file_sum(algorithm, file.size, &sums) != Some(file.sum) {
-            let message = format!("{}: its bytes are not the ones that were published", file.name);
-            return Err(faults::invalid(message));
-        }
-    }
-    found.sound += 1;
-    Ok(())
-}
-
-/// Hashes a segment as it is on the disk. The page cache has what was written, which proves nothing about the
-/// disk.
-fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Sum> {
-    let wanted = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
-    let mut blocks = Blocks::new(wanted, segment * SEGMENT_BYTES);
-    file.read_blocks(&mut blocks)?;
-    let mut hasher = SegmentHasher::new(algorithm, segment, file_len);
-    hasher.update(blocks.bytes());
-    hasher.finish().ok_or_else(|| faults::invalid("the segment is not whole"))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::catalogue::DataCatalogue;
 use crate::catalogue::chunk_ref::ChunkRef;
-use crate::catalogue::ready_chunks::RangeView;
+use crate::catalogue::snapshot::RangeView;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
 use crate::data_manager::DataManagerImpl;
 use crate::error::{Error, ErrorKind, Result};

@@ -11,10 +11,10 @@ use url::Url;
 
 use crate::data_source::{Body, FetchRequest, FetchResponse, SourceErrorKind, redacted};
 use crate::digest::SEGMENT_BYTES;
-use crate::download::bandwidth::{CRAWL_BYTES, CRAWL_TIME, Pace};
 use crate::download::job::{Active, Doing, Job, StagedFile};
-use crate::download::range::RangeWriter;
+use crate::download::range_writer::RangeWriter;
 use crate::download::scheduler::{Patience, RequestPermit, source_of};
+use crate::download::throughput::{CRAWL_BYTES, CRAWL_TIME, Pace};
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
 use crate::sync::lock;
 

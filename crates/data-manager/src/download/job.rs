@@ -3,59 +3,26 @@
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::Clock;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use url::Url;
 
-use crate::catalogue::{DataCatalogue, Turn, UNKNOWN_BYTES, Wanted};
-use crate::data_chunk::hex_id;
+use crate::cancel::Cancel;
+use crate::catalogue::{Order, Turn, UNKNOWN_BYTES};
 use crate::data_source::{FetchRequest, redacted};
-use crate::download::bandwidth::Bandwidth;
-use crate::download::range::FilePlan;
-use crate::download::scheduler::{RequestScheduler, source_of};
+use crate::download::plan::FilePlan;
+use crate::download::scheduler::source_of;
+use crate::download::shared::Shared;
 use crate::download::staging::Staging;
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
-use crate::error::{Error, ErrorKind};
-use crate::file_spec::{CheckedChunk, FileSpec, shown};
-use crate::options::Mirror;
-use crate::sources::Sources;
+use crate::file_spec::FileSpec;
 use crate::sync::lock;
-use crate::tasks::Cancel;
 
 /// Each earlier failure of a chunk puts its requests this much later in the queue.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 const RETRIES_MAX: u32 = 10;
-
-/// The data that all downloads share.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    pub(crate) scheduler: RequestScheduler,
-    pub(crate) bandwidth: Bandwidth,
-    pub(crate) sources: Sources,
-    pub(crate) mirrors: Vec<Mirror>,
-    pub(crate) clock: Clock,
-    pub(crate) catalogue: Arc<DataCatalogue>,
-    /// Limits how many removals move or delete files at the same time.
-    pub(crate) removals: Semaphore,
-}
-
-/// A download to run.
-#[derive(Debug)]
-pub(crate) struct Order {
-    pub(crate) task: u64,
-    pub(crate) wanted: Wanted,
-    /// The data directory that the chunk goes to.
-    pub(crate) dir: u16,
-    pub(crate) attempts: u32,
-    /// Set when the download is stopped from outside. Hashing of files that are already on disk stops at the
-    /// next segment.
-    pub(crate) cancel: Cancel,
-    pub(crate) progress: Arc<StagingProgress>,
-}
 
 /// One download.
 #[derive(Debug)]
@@ -247,63 +214,6 @@ impl Activity {
     }
 }
 
-impl Shared {
-    /// Returns the places of a file: its own URL, then its mirrors.
-    fn places(&self, file: &FileSpec) -> Vec<Url> {
-        let own = &file.url;
-        let mut places = vec![own.clone()];
-        for mirror in &self.mirrors {
-            if let Some(rest) = below(own.as_str(), &mirror.prefix) {
-                places.extend(
-                    mirror.others.iter().filter_map(|other| Url::parse(&format!("{other}{rest}")).ok()),
-                );
-            }
-        }
-        places
-    }
-
-    /// Returns an error if a file of the chunk has no source, neither for its own URL nor for a mirror.
-    pub(crate) fn check_served(&self, chunk: &CheckedChunk) -> crate::error::Result<()> {
-        for file in &chunk.files {
-            if let Err(error) = self.sources.get(&file.url)
-                && !self.places(file).iter().any(|url| self.sources.serves(url))
-            {
-                let (id, name) = (hex_id(&chunk.id), shown(&file.name));
-                let message = format!("chunk {id}: file {name}: {error}");
-                return Err(Error::new(ErrorKind::Invalid, message));
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes the places whose sources are shunned, unless all of them are.
-    fn sought(&self, places: Vec<Url>) -> Vec<Url> {
-        let (sought, shunned): (Vec<Url>, Vec<Url>) =
-            places.into_iter().partition(|url| !self.scheduler.is_shunned(&source_of(url)));
-        if sought.is_empty() { shunned } else { sought }
-    }
-
-    /// Returns how long a chunk must wait because all sources of one of its files are resting. Returns `None`
-    /// if it need not wait.
-    pub(crate) fn rests_for(&self, chunk: &CheckedChunk) -> Option<Duration> {
-        let rest_of = |file: &FileSpec| {
-            let places = self.sought(self.places(file));
-            let rests = places.into_iter().map(|url| self.scheduler.rests_for(&source_of(&url)));
-            rests.min().flatten()
-        };
-        chunk.files.iter().filter_map(rest_of).max()
-    }
-}
-
-/// Returns the rest of a URL after a prefix, if the prefix ends where a part of the URL does.
-/// `https://data.example` is not a prefix of `https://data.example.evil/`, which is another host.
-fn below<'a>(url: &'a str, prefix: &str) -> Option<&'a str> {
-    let rest = url.strip_prefix(prefix)?;
-    let is_boundary =
-        prefix.ends_with(['/', '?', '&', '=']) || rest.is_empty() || rest.starts_with(['/', '?', '&']);
-    is_boundary.then_some(rest)
-}
-
 impl Active<'_> {
     /// Records whether the request waits unusually long for bytes.
     pub(crate) fn set_overdue(&mut self, is_overdue: bool) {
@@ -363,53 +273,5 @@ impl StagedFile {
     /// Returns an error whose message begins with the file's URL.
     pub(crate) fn error(&self, kind: DownloadErrorKind, why: impl Display) -> DownloadError {
         DownloadError::new(kind, format!("{}: {why}", redacted(&self.spec.url)))
-    }
-}
-
-/// Counters that the download updates and others read.
-#[derive(Debug, Default)]
-pub(crate) struct StagingProgress {
-    done_bytes: AtomicU64,
-    /// `u64::MAX` while a file's length is unknown.
-    total_bytes: AtomicU64,
-}
-
-impl StagingProgress {
-    pub(crate) fn set(&self, done_bytes: u64, total_bytes: Option<u64>) {
-        self.done_bytes.store(done_bytes, Ordering::Relaxed);
-        self.total_bytes.store(total_bytes.unwrap_or(u64::MAX), Ordering::Relaxed);
-    }
-
-    pub(crate) fn add(&self, bytes: u64) {
-        self.done_bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    pub(crate) fn done_bytes(&self) -> u64 {
-        self.done_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn total_bytes(&self) -> Option<u64> {
-        let total = self.total_bytes.load(Ordering::Relaxed);
-        (total != u64::MAX).then_some(total)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_prefix_ends_where_a_part_of_the_url_does() {
-        let below = |url, prefix| below(url, prefix).map(str::to_string);
-        assert_eq!(below("https://data.example/a/b", "https://data.example"), Some("/a/b".to_string()));
-        assert_eq!(below("https://data.example/a/b", "https://data.example/"), Some("a/b".to_string()));
-        assert_eq!(below("https://data.example/a?v=1", "https://data.example/a"), Some("?v=1".to_string()));
-        assert_eq!(below("https://data.example/a", "https://data.example/a"), Some(String::new()));
-        for other in
-            ["https://data.example.evil/a", "https://data.example:8080/a", "https://data.example@evil/a"]
-        {
-            assert_eq!(below(other, "https://data.example"), None, "{other}");
-        }
-        assert_eq!(below("https://data.example/ab", "https://data.example/a"), None);
     }
 }

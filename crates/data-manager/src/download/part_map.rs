@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::data_chunk::hex_id;
 use crate::data_source::redacted;
 use crate::digest::{Sum, parse_hex_digest, segment_count, segment_len};
-use crate::file_spec::{CheckedChunk, FILES_MAX, FileSpec};
+use crate::file_name::FILES_MAX;
+use crate::file_spec::{CheckedChunk, FileSpec};
 
 const FORMAT: u32 = 2;
 /// Enough for 64 files of 64 GiB. Segments in later lines are downloaded again.

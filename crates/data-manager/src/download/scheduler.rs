@@ -6,7 +6,10 @@
 pub(crate) mod concurrency_limit;
 pub(crate) mod health;
 
+mod hedges;
 mod permit;
+mod source_stats;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -20,14 +23,13 @@ use url::Url;
 
 use crate::catalogue::Turn;
 use crate::download::scheduler::concurrency_limit::ConcurrencyLimit;
-use crate::download::scheduler::health::{FULL_LOAD, Health, SourceStats, Verdict};
+use crate::download::scheduler::health::{Health, Verdict};
+use crate::download::scheduler::hedges::{Hedge, Hedges};
+use crate::download::scheduler::source_stats::{FULL_LOAD, SourceStats};
 use crate::download_error::{DownloadError, Result};
 use crate::options::Limits;
 use crate::status::SourceStatus;
 use crate::sync::lock;
-
-pub(crate) use permit::RequestPermit;
-use permit::{Hedge, Hedges};
 
 /// After this time without bytes, a request is overdue and no longer keeps others from starting, until bytes
 /// arrive. The time depends on the source, within these two limits.
@@ -109,6 +111,25 @@ struct SourceState {
     answered_at: Option<Duration>,
     /// When the latest of the answered requests was sent.
     outrun_before: Duration,
+}
+
+/// The permission to have one request open to one source. When it is dropped, the next request may start.
+#[derive(Debug)]
+pub(crate) struct RequestPermit {
+    scheduler: RequestScheduler,
+    pub(crate) source: String,
+    number: u64,
+    started: Duration,
+    /// The time until its first byte, once that has arrived.
+    first_byte: Duration,
+    load: u32,
+    is_counted: bool,
+    is_answered: bool,
+    /// Its cost, as long as it is only a hedge.
+    hedge: Option<Hedge>,
+    is_reported: bool,
+    /// Notified when this request must give way.
+    asked_to_leave: Arc<Notify>,
 }
 
 /// How long a request may wait for its first byte.

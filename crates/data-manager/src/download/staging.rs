@@ -9,15 +9,16 @@ use std::sync::Mutex;
 
 use host::{Blocks, Disk, File, if_there};
 
+use crate::cancel::Cancel;
 use crate::data_chunk::ChunkId;
-use crate::data_dir::layout;
 use crate::data_source::Validator;
 use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, segment_count, segment_range};
 use crate::download::part_map::{PartMap, PartRecord};
-use crate::download::range::FilePlan;
+use crate::download::plan::FilePlan;
 use crate::file_spec::{CheckedChunk, FileSpec};
+use crate::on_disk::layout;
+use crate::pool::blocking;
 use crate::sync::lock;
-use crate::tasks::{Cancel, blocking};
 
 /// The longest part map that is read. If it is longer, the download starts over.
 const PARTS_BYTES_MAX: u64 = 256 << 20;

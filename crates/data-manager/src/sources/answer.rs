@@ -11,9 +11,9 @@ use reqwest::header::{
 };
 use url::Url;
 
-use super::SourceResult;
 use crate::data_source::{FetchRequest, FetchResponse, SourceError, SourceErrorKind, Validator};
-use crate::file_spec::parse_digits;
+use crate::sources::failure::SourceResult;
+use crate::text::parse_digits;
 
 /// The longest wait that a response can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);

@@ -14,11 +14,11 @@ use bytes::Bytes;
 use futures_util::stream;
 use url::Url;
 
-use super::listing::{DEPTH_MAX, ENTRIES_MAX};
-use super::{SourceResult, about};
 use crate::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind, Validator,
 };
+use crate::sources::failure::{SourceResult, about};
+use crate::sources::listing::{DEPTH_MAX, ENTRIES_MAX};
 
 /// The most bytes that are read at once.
 const PIECE_BYTES: u64 = 1 << 20;

@@ -13,11 +13,12 @@ use reqwest::header::{
 use reqwest::{Response, StatusCode};
 use url::Url;
 
-use super::client::{self, Connector, Versions};
-use super::{SourceResult, about, answer, listing};
 use crate::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError};
 use crate::error::Result;
 use crate::options::{Network, Options};
+use crate::sources::client::{self, Connector, Versions};
+use crate::sources::failure::{SourceResult, about};
+use crate::sources::{address, answer, listing};
 
 const REDIRECTS_MAX: u32 = 10;
 /// Parts of at least this length are requested on connections of their own.
@@ -76,7 +77,7 @@ impl HttpSource {
     async fn follow(&self, is_long: bool, url: &mut Url, headers: HeaderMap) -> SourceResult<Response> {
         let mut asked = Vec::new();
         for _ in 0..=REDIRECTS_MAX {
-            client::check_host(url, self.network)?;
+            address::check_host(url, self.network)?;
             let connector = match url.scheme() {
                 "http" => &self.plain,
                 _ if is_long => &self.bulk,

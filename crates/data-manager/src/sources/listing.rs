@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use serde::Deserialize;
 use url::Url;
 
-use super::SourceResult;
 use crate::data_source::{Listed, SourceError};
+use crate::sources::failure::SourceResult;
 
 /// The most files and directories in a listing. More are an error, so that a malicious server cannot fill the
 /// memory.

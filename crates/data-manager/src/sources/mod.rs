@@ -1,7 +1,9 @@
 //! The sources that chunks are downloaded from, by URL scheme.
 
+mod address;
 mod answer;
 mod client;
+mod failure;
 mod file;
 mod http;
 mod listing;
@@ -14,16 +16,15 @@ use std::sync::Arc;
 use host::Clock;
 use url::Url;
 
-pub use self::file::FileSource;
-pub use self::http::HttpSource;
-#[cfg(feature = "object-store")]
-pub use self::object::ObjectSource;
 use crate::data_source::{DataSource, SourceError, redacted};
 use crate::error::Result;
 use crate::options::Options;
 use crate::suggestion::near_scheme;
 
-type SourceResult<T> = std::result::Result<T, SourceError>;
+pub use self::file::FileSource;
+pub use self::http::HttpSource;
+#[cfg(feature = "object-store")]
+pub use self::object::ObjectSource;
 
 /// The available sources, by URL scheme.
 #[derive(Debug, Clone, Default)]
@@ -93,10 +94,4 @@ impl Sources {
             SourceError::refused(format!("{}: {why}", redacted(url)))
         })
     }
-}
-
-/// Puts the URL in front of an error's message.
-fn about(url: &Url, mut error: SourceError) -> SourceError {
-    error.message = format!("{}: {}", redacted(url), error.message);
-    error
 }

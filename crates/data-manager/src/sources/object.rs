@@ -19,13 +19,13 @@ use reqwest::{Body, Response, StatusCode};
 use tokio::sync::mpsc;
 use url::Url;
 
-use super::client;
-use super::{SourceResult, about, answer, http, listing};
 use crate::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind,
 };
 use crate::error::Result;
 use crate::options::Options;
+use crate::sources::failure::{SourceResult, about};
+use crate::sources::{answer, client, http, listing};
 use crate::sync::lock;
 
 /// The most buckets whose stores are kept. Descriptors may name any number of buckets.

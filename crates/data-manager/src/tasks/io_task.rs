@@ -6,18 +6,20 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
-use crate::catalogue::{HiddenCopy, Removal};
+use crate::cancel::Cancel;
+use crate::catalogue::{HiddenCopy, Order, Removal};
 use crate::data_chunk::ChunkId;
-use crate::data_dir::index::{Hidden, Record};
 use crate::data_dir::publisher::{Target, Work};
+use crate::data_dir::read_back::read_back;
 use crate::data_dir::recheck::recheck_away;
-use crate::data_dir::verification::read_back;
 use crate::download::download;
 use crate::download::fetch::random;
-use crate::download::job::{Job, Order, Shared};
+use crate::download::job::Job;
+use crate::download::shared::Shared;
 use crate::download::staging::{self, Staging};
 use crate::download_error::{DownloadError, DownloadErrorKind, Result};
-use crate::tasks::{Cancel, blocking};
+use crate::on_disk::record::{Hidden, Record};
+use crate::pool::blocking;
 
 /// Runs a task. Returns whether it panicked, and then could not report its own end.
 ///

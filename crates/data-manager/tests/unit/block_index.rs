@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::SLOTS_MAX;
 use super::*;
+use crate::catalogue::block_index::node::SLOTS_MAX;
 use crate::catalogue::chunk_ref::tests::ready_chunk;
 
 /// Returns the right answers, by a search through the whole list.

@@ -72,10 +72,10 @@ fn the_last_pin_of_a_hidden_chunk_wakes_the_loop_and_no_other_does() {
     drop(owner);
     assert_eq!(Weak::strong_count(&weak), 2);
     drop(pin);
-    assert!(!wakeup.is_unpinned.load(Ordering::SeqCst), "one pin is left");
+    assert!(!wakeup.take_unpinned(), "one pin is left");
     assert_eq!(other.block_range(), 0..10);
     drop(other);
-    assert!(wakeup.is_unpinned.load(Ordering::SeqCst));
+    assert!(wakeup.take_unpinned());
     assert!(weak.upgrade().is_none());
 }
 

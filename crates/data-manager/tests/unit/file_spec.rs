@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use std::path::Path;
+
 use super::*;
 
 const SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";

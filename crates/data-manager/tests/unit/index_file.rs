@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::data_dir::index::Hidden;
+use crate::data_dir::index::fields::PATH_BYTES_MAX;
 use crate::data_dir::index::journal::{JournalEntry, decode_journal, journal_header, journal_record};
+use crate::on_disk::record::Hidden;
 
 fn entry(dataset: u8, first: u64, sequence: u64) -> Record {
     let mut id = [0; 32];

@@ -13,9 +13,10 @@ use url::Url;
 
 use super::*;
 use crate::assignment::Priority;
-use crate::download::job::Order;
+use crate::catalogue::Order;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicBool, Ordering};
 
 const ID: ChunkId = [3; 32];
 const DATASET: DatasetId = [1; 32];

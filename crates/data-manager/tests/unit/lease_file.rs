@@ -7,6 +7,8 @@ use std::time::Duration;
 use host::sim::SimDisk;
 
 use super::*;
+use crate::data_chunk::ChunkId;
+use crate::on_disk::lease_document::encode;
 
 fn record() -> LeaseRecord {
     LeaseRecord {

@@ -2,8 +2,8 @@
 //! that a chunk is removed although it was requested again. Journals are plain bytes here, without a disk.
 
 use super::*;
-use crate::data_dir::index::Hidden;
 use crate::data_dir::index::journal::{journal_header, journal_record};
+use crate::on_disk::record::Hidden;
 
 fn publishing(id: u8) -> JournalEntry {
     JournalEntry::Publishing(Record {

@@ -9,7 +9,7 @@ use super::*;
 use crate::assignment::{Dropping, Priority};
 use crate::catalogue::chunk_ref::tests::places;
 use crate::catalogue::disks::Room;
-use crate::catalogue::state::Action;
+use crate::catalogue::{Action, Order};
 use crate::data_source::{SourceError, SourceErrorKind};
 use crate::digest::Sum;
 use crate::download_error::{DownloadError, DownloadErrorKind};

@@ -7,9 +7,9 @@ use std::{io, iter};
 
 use hashbrown::HashMap;
 
-use crate::data_chunk::{BlockRange, DatasetId};
-use crate::data_dir::index::{Record, joined_text, narrow};
-use crate::file_spec::check_file_names;
+use crate::data_chunk::DatasetId;
+use crate::data_dir::index::fields::{Fields, NameSet, block_range, joined_text, narrow, read_text};
+use crate::on_disk::record::Record;
 
 const SNAPSHOT_MAGIC: [u8; 8] = *b"LHCAT\0\0\x01";
 const HEADER_BYTES: usize = 64;
@@ -17,18 +17,8 @@ const DATASET_BYTES: usize = 40;
 const RECORD_BYTES: usize = 64;
 /// The number of records in a page of 1 MiB. Damage to the file costs one page, not all records.
 const PAGE_RECORDS: usize = 16_384;
-/// The longest text. 64 names of 128 bytes and a path of 4,096 bytes fit.
-pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
-const PATH_BYTES_MAX: usize = 4096;
 /// The largest number that fits into six bytes.
 const SIX_BYTES_MAX: u64 = (1 << 48) - 1;
-
-/// The file names of a chunk, and its path if it has one. Chunks with the same names share one set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NameSet<'a> {
-    pub(crate) names: &'a str,
-    pub(crate) foreign_path: Option<&'a str>,
-}
 
 /// Takes the pieces of a snapshot, each with its position in the file.
 type Write<'a> = &'a mut dyn FnMut(&[u8], u64) -> io::Result<()>;
@@ -344,65 +334,9 @@ fn read_name_sets(table: &[u8]) -> Option<Vec<NameSet<'_>>> {
     Some(name_sets)
 }
 
-/// Parses the result of [`joined_text`]. Names and path become parts of paths on disk, so the same rules
-/// apply as for a descriptor.
-///
-/// `valid_names` were checked before. A million chunks may have the same names.
-pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
-    if text.len() > TEXT_BYTES_MAX {
-        return None;
-    }
-    let text = std::str::from_utf8(text).ok()?;
-    let (names, foreign_path) = match text.split_once('\0') {
-        None => (text, None),
-        Some((names, path)) => (names, Some(path)),
-    };
-    let are_valid = valid_names == Some(names)
-        || (check_file_names(names.split('/')).is_ok() && names.split('/').is_sorted());
-    (are_valid && foreign_path.is_none_or(is_below)).then_some(NameSet { names, foreign_path })
-}
-
-fn is_below(path: &str) -> bool {
-    let is_name = |part: &str| !part.is_empty() && part != "." && part != "..";
-    path.len() <= PATH_BYTES_MAX && !path.contains('\0') && path.split('/').all(is_name)
-}
-
-pub(crate) fn block_range(first: u64, blocks: u64) -> Option<BlockRange> {
-    let end = first.checked_add(blocks)?;
-    (first < end).then_some(first..end)
-}
-
 /// Converts a length. A length in memory always fits.
 fn wide(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
-}
-
-/// A reader for fixed-width little-endian numbers.
-pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
-
-impl Fields<'_> {
-    #[inline]
-    pub(crate) fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*taken)
-    }
-
-    #[inline]
-    pub(crate) fn u32(&mut self) -> Option<u32> {
-        self.take().map(u32::from_le_bytes)
-    }
-
-    #[inline]
-    fn six_bytes(&mut self) -> Option<u64> {
-        let (low, high) = (self.u32()?, self.take().map(u16::from_le_bytes)?);
-        Some(u64::from(high) << 32 | u64::from(low))
-    }
-
-    #[inline]
-    pub(crate) fn u64(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
-    }
 }
 
 #[cfg(test)]

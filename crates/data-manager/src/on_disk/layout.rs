@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
-use crate::file_spec::parse_digits;
+use crate::text::parse_digits;
 
 /// Chunks that are being downloaded, one directory each. Patterns that match chunks do not match these.
 pub(crate) const STAGING: &str = ".staging";

@@ -1,0 +1,45 @@
+//! Builds the tree of a block index from many sorted chunks at once.
+
+use std::mem;
+use std::sync::Arc;
+
+use crate::catalogue::block_index::change::longest_of;
+use crate::catalogue::block_index::node::{Node, Orphan, Slot, Slots};
+use crate::catalogue::chunk_ref::ReadyChunk;
+
+/// Returns the tree of all chunks that are in order, and the chunks that are not. The caller inserts those
+/// one by one.
+pub(super) fn load(
+    ready: impl IntoIterator<Item = Arc<ReadyChunk>>,
+) -> (Option<Arc<Node>>, Vec<Arc<ReadyChunk>>) {
+    let (mut level, mut strays) = (Vec::new(), Vec::new());
+    let mut chunks = Slots::new();
+    let mut last = (0, 0);
+    for ready_chunk in ready {
+        let key = (ready_chunk.first, ready_chunk.sequence());
+        if key < last {
+            strays.push(ready_chunk);
+            continue;
+        }
+        last = key;
+        if chunks.is_full() {
+            level.push(leaf_of(mem::take(&mut chunks)));
+        }
+        chunks.push(Slot { first: ready_chunk.first, item: ready_chunk });
+    }
+    if !chunks.is_empty() {
+        level.push(leaf_of(chunks));
+    }
+    while level.len() > 1 {
+        let mut nodes = level.into_iter().peekable();
+        level = Vec::new();
+        while nodes.peek().is_some() {
+            level.push(Orphan::of(Arc::new(Node::over(nodes.by_ref()))));
+        }
+    }
+    (level.pop().map(|root| root.slot.item), strays)
+}
+
+fn leaf_of(chunks: Slots<ReadyChunk>) -> Orphan {
+    Orphan::of(Arc::new(Node::Leaf { longest: longest_of(&chunks), chunks }))
+}

@@ -1,0 +1,259 @@
+//! `Node`: a subtree of the block index, and the search in it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrayvec::ArrayVec;
+
+use crate::catalogue::chunk_ref::ReadyChunk;
+
+/// Slots in a node. A node is small enough to be copied cheaply, and large enough that a hundred thousand
+/// chunks need only three levels. All levels except the leaves stay in the CPU cache.
+pub(super) const SLOTS_MAX: usize = 64;
+
+/// How often a guessed position is corrected by one before the whole node is searched.
+const STEPS_MAX: usize = 4;
+
+/// A subtree. All leaves of a tree have the same depth.
+#[derive(Debug, Clone)]
+pub(super) enum Node {
+    /// Chunks, sorted by first block and sequence.
+    Leaf {
+        /// The most blocks that a chunk in this leaf has. A backward search for a chunk that contains a block
+        /// stops where no chunk could reach it.
+        longest: u64,
+        chunks: Slots<ReadyChunk>,
+    },
+    /// Subtrees in the same order, at least one.
+    Inner {
+        children: Slots<Node>,
+        /// `bounds[i]` describes `children[i]`. It is stored separately because lookups rarely need it.
+        bounds: Box<ArrayVec<Bounds, SLOTS_MAX>>,
+    },
+}
+
+pub(super) type Slots<T> = ArrayVec<Slot<T>, SLOTS_MAX>;
+
+/// A chunk or a child, with its search key next to it, so that a search touches no other memory.
+#[derive(Debug)]
+pub(super) struct Slot<T> {
+    /// The first block of a chunk. For a child, no chunk in it begins earlier.
+    pub(super) first: u64,
+    pub(super) item: Arc<T>,
+}
+
+/// What is known about a child without a visit to it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Bounds {
+    /// With the slot's `first`, a lower bound: no key in the child is smaller, and every key in the previous
+    /// child is.
+    pub(super) sequence: u64,
+    /// The greatest end of all chunks in the child.
+    pub(super) end: u64,
+}
+
+/// A node without a parent yet, with the values that a parent stores for it.
+pub(super) struct Orphan {
+    pub(super) slot: Slot<Node>,
+    pub(super) bounds: Bounds,
+}
+
+impl<T> Clone for Slot<T> {
+    fn clone(&self) -> Slot<T> {
+        Slot { first: self.first, item: Arc::clone(&self.item) }
+    }
+}
+
+impl Node {
+    /// Returns an inner node with the next nodes of a level, as many as fit.
+    pub(super) fn over(nodes: impl Iterator<Item = Orphan>) -> Node {
+        let (mut children, mut bounds) = (ArrayVec::new(), Box::new(ArrayVec::new()));
+        for node in nodes.take(SLOTS_MAX) {
+            children.push(node.slot);
+            bounds.push(node.bounds);
+        }
+        Node::Inner { children, bounds }
+    }
+
+    /// Returns the chunk with the highest key of those that contain the block.
+    pub(super) fn find(&self, block: u64) -> Option<&Arc<ReadyChunk>> {
+        // The search first goes straight down. If ranges do not overlap, the chunk cannot be anywhere else.
+        let mut node = self;
+        // It is not known where the root's slots begin.
+        let mut span = 0..0;
+        loop {
+            match node {
+                Node::Leaf { longest, chunks } => {
+                    let found = find_among(*longest, chunks, count_near(chunks, block, &span), block);
+                    return if found.is_some() { found } else { self.find_anywhere(block) };
+                }
+                Node::Inner { children, bounds } => {
+                    let count = count_near(children, block, &span);
+                    let at = count.wrapping_sub(1);
+                    let Some(child) = children.get(at) else { return self.find_anywhere(block) };
+                    let end = match children.get(count) {
+                        Some(next) => next.first,
+                        None => bounds.get(at).map_or(0, |bounds| bounds.end),
+                    };
+                    span = child.first..end;
+                    node = &child.item;
+                }
+            }
+        }
+    }
+
+    /// Like [`Node::find`], but uses the highest block of each child.
+    fn find_anywhere(&self, block: u64) -> Option<&Arc<ReadyChunk>> {
+        match self {
+            Node::Leaf { longest, chunks } => find_among(*longest, chunks, count_until(chunks, block), block),
+            Node::Inner { children, bounds } => {
+                let count = count_until(children, block);
+                // Only the last of these children can have chunks that begin after the block. In every other
+                // child, a chunk that ends after the block contains it, so the search succeeds there.
+                // Therefore it follows at most two paths, however ranges overlap.
+                children
+                    .iter()
+                    .zip(bounds.iter())
+                    .take(count)
+                    .rev()
+                    .filter(|(_, bounds)| bounds.end > block)
+                    .find_map(|(child, _)| child.item.find_anywhere(block))
+            }
+        }
+    }
+
+    pub(super) fn contains(&self, first: u64, sequence: u64) -> bool {
+        match self {
+            Node::Leaf { chunks, .. } => position(chunks, first, sequence).is_some(),
+            Node::Inner { children, bounds } => {
+                let child = children.get(child_at(children, bounds, first, sequence));
+                child.is_some_and(|child| child.item.contains(first, sequence))
+            }
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Node::Leaf { chunks, .. } => chunks.len(),
+            Node::Inner { children, .. } => children.len(),
+        }
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        match self {
+            Node::Leaf { chunks, .. } => chunks.iter().map(|slot| slot.item.end).max().unwrap_or(0),
+            Node::Inner { bounds, .. } => bounds.iter().map(|bounds| bounds.end).max().unwrap_or(0),
+        }
+    }
+
+    /// Returns the smallest key.
+    pub(super) fn least(&self) -> (u64, u64) {
+        match self {
+            Node::Leaf { chunks, .. } => {
+                chunks.first().map_or((0, 0), |slot| (slot.first, slot.item.sequence()))
+            }
+            Node::Inner { children, bounds } => children
+                .first()
+                .zip(bounds.first())
+                .map_or((0, 0), |(slot, bounds)| (slot.first, bounds.sequence)),
+        }
+    }
+}
+
+impl Orphan {
+    pub(super) fn of(node: Arc<Node>) -> Orphan {
+        let (first, sequence) = node.least();
+        Orphan { bounds: Bounds { sequence, end: node.end() }, slot: Slot { first, item: node } }
+    }
+}
+
+/// Returns the number of slots that begin at or before the block.
+///
+/// Counting has no branch to mispredict, and all its loads can run at the same time. It first looks at one
+/// slot in each group of four, which share a cache line, and then at the four slots of one group.
+#[inline]
+pub(super) fn count_until<T>(slots: &[Slot<T>], block: u64) -> usize {
+    let (fours, rest) = slots.as_chunks::<4>();
+    let whole = count(fours, |[_, _, _, last]| last.first <= block);
+    let left = match fours.get(whole) {
+        Some(four) => count(four, |slot| slot.first <= block),
+        None => count(rest, |slot| slot.first <= block),
+    };
+    whole * 4 + left
+}
+
+/// Like `filter` and `count`, without an overflow check at each step.
+fn count<T>(items: &[T], test: impl Fn(&T) -> bool) -> usize {
+    items.iter().fold(0, |count: usize, item| count.wrapping_add(usize::from(test(item))))
+}
+
+/// Like `count_until`, for slots that probably begin in `span`.
+///
+/// Neighbouring chunks have similar lengths, so the search begins where the slot would be if all had the same
+/// length. That touches one or two cache lines instead of all. This matters in the leaves, because the leaves
+/// of a million chunks do not fit into any cache.
+#[inline]
+fn count_near<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> usize {
+    guess(slots, block, span).unwrap_or_else(|| count_until(slots, block))
+}
+
+#[inline]
+fn guess<T>(slots: &[Slot<T>], block: u64, span: &Range<u64>) -> Option<usize> {
+    let width = span.end.checked_sub(span.start)?;
+    // Most nodes are full, so the processor predicts this branch and loads the slot before the real length is
+    // known.
+    let step = match slots.len() {
+        SLOTS_MAX => width >> SLOTS_MAX.ilog2(),
+        count => width / u64::try_from(count).ok()?.max(1),
+    };
+    let mut at = usize::try_from(block.checked_sub(span.start)? / step.max(1)).ok()?;
+    for _ in 0..STEPS_MAX {
+        if slots.get(at)?.first > block {
+            at = at.checked_sub(1)?;
+        } else if slots.get(at + 1).is_some_and(|next| next.first <= block) {
+            at += 1;
+        } else {
+            return Some(at + 1);
+        }
+    }
+    None
+}
+
+/// Returns the chunk for a block, given the number of chunks that begin at or before it.
+#[inline]
+fn find_among(
+    longest: u64,
+    chunks: &[Slot<ReadyChunk>],
+    count: usize,
+    block: u64,
+) -> Option<&Arc<ReadyChunk>> {
+    let (last, before) = chunks.get(..count)?.split_last()?;
+    if block < last.item.end {
+        return Some(&last.item);
+    }
+    // The search ends where even the longest chunk would not reach the block.
+    let near = before.iter().rev().take_while(|slot| block - slot.first < longest);
+    near.map(|slot| &slot.item).find(|ready_chunk| block < ready_chunk.end)
+}
+
+/// Returns the position of the child that has this key, or would have it.
+pub(super) fn child_at(children: &[Slot<Node>], bounds: &[Bounds], first: u64, sequence: u64) -> usize {
+    let after = children
+        .iter()
+        .zip(bounds)
+        .filter(|(child, bounds)| (child.first, bounds.sequence) <= (first, sequence));
+    after.count().saturating_sub(1)
+}
+
+/// Returns the position of the chunk with this key, or where it would be inserted.
+pub(super) fn place_of(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> usize {
+    chunks.partition_point(|slot| {
+        slot.first < first || (slot.first == first && slot.item.sequence() < sequence)
+    })
+}
+
+pub(super) fn position(chunks: &[Slot<ReadyChunk>], first: u64, sequence: u64) -> Option<usize> {
+    let at = place_of(chunks, first, sequence);
+    let slot = chunks.get(at)?;
+    (slot.first == first && slot.item.sequence() == sequence).then_some(at)
+}

@@ -1,0 +1,51 @@
+//! `Overlapping`: walks through the chunks of a block index that overlap a range.
+
+use std::ops::Range;
+use std::slice;
+use std::sync::Arc;
+
+use crate::catalogue::block_index::node::{Node, Slot};
+use crate::catalogue::chunk_ref::ReadyChunk;
+
+/// It borrows the index, so it sees a single state of it.
+pub(super) struct Overlapping<'a> {
+    range: Range<u64>,
+    /// Subtrees to visit, the next one last.
+    todo: Vec<&'a Node>,
+    /// The chunks of the current leaf that are left, and long enough to reach the range.
+    leaf: slice::Iter<'a, Slot<ReadyChunk>>,
+}
+
+impl<'a> Overlapping<'a> {
+    pub(super) fn new(root: Option<&'a Node>, range: Range<u64>) -> Overlapping<'a> {
+        let todo = if range.is_empty() { Vec::new() } else { root.into_iter().collect() };
+        Overlapping { range, todo, leaf: [].iter() }
+    }
+}
+
+impl<'a> Iterator for Overlapping<'a> {
+    type Item = &'a Arc<ReadyChunk>;
+
+    fn next(&mut self) -> Option<&'a Arc<ReadyChunk>> {
+        let Range { start, end } = self.range;
+        loop {
+            if let Some(slot) = self.leaf.find(|slot| slot.item.end > start) {
+                return Some(&slot.item);
+            }
+            match self.todo.pop()? {
+                Node::Leaf { longest, chunks } => {
+                    // This avoids reading chunks that begin too early to reach the range.
+                    let from = chunks.partition_point(|slot| slot.first.saturating_add(*longest) <= start);
+                    let until = chunks.partition_point(|slot| slot.first < end);
+                    self.leaf = chunks.get(from..until).unwrap_or_default().iter();
+                }
+                Node::Inner { children, bounds } => {
+                    let count = children.partition_point(|child| child.first < end);
+                    let both = children.iter().zip(bounds.iter()).take(count);
+                    let reaching = both.filter(|(_, bounds)| bounds.end > start);
+                    self.todo.extend(reaching.map(|(child, _)| &*child.item).rev());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! `ById`: the ready chunks by id, in tables that stay nearly full. Pure.
+
+use std::hash::{BuildHasher, RandomState};
+use std::mem;
+use std::sync::Arc;
+
+use hashbrown::HashTable;
+
+use crate::catalogue::chunk_ref::ReadyChunk;
+use crate::data_chunk::ChunkId;
+
+/// The bits of the golden ratio: an odd number without a pattern.
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The ready chunks by id.
+///
+/// A hash table doubles when it is full, and is then half empty. To save memory, chunks that do not fit into
+/// the first table go into a second one, which begins small. When both are full and have the same size, they
+/// are merged. A chunk takes at most 14 bytes in the two tables, and at most 20 in a single one. If chunks
+/// are often removed, it can be up to 21 here too, because removed entries leave marks that take up space
+/// until the next growth.
+#[derive(Debug)]
+pub(crate) struct ById {
+    /// Grows only when `rest` is merged into it.
+    full: HashTable<Arc<ReadyChunk>>,
+    /// Chunks that do not fit into `full`.
+    rest: HashTable<Arc<ReadyChunk>>,
+    seed: u64,
+}
+
+impl Default for ById {
+    fn default() -> ById {
+        ById { full: HashTable::new(), rest: HashTable::new(), seed: RandomState::new().hash_one(0) }
+    }
+}
+
+impl ById {
+    /// Reserves space for this many chunks, so that the tables need not grow step by step. They must be
+    /// empty.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        self.full = HashTable::with_capacity(count);
+        if self.full.capacity() / 8 * 7 > count {
+            self.full = HashTable::with_capacity(self.full.capacity() / 2);
+        }
+        self.rest = HashTable::with_capacity(count.saturating_sub(self.full.capacity()));
+    }
+
+    /// Adds a chunk. Its id must not be in the tables yet.
+    pub(crate) fn insert(&mut self, ready_chunk: Arc<ReadyChunk>) {
+        let seed = self.seed;
+        let hashed = hash(seed, &ready_chunk.id);
+        let rehash = |ready_chunk: &Arc<ReadyChunk>| hash(seed, &ready_chunk.id);
+        let is_full = |table: &HashTable<_>| table.len() == table.capacity();
+        if is_full(&self.full) && is_full(&self.rest) && self.rest.capacity() >= self.full.capacity() {
+            // This reserves exactly enough: with space for one more, the table would be half empty.
+            self.full.reserve(self.rest.len(), rehash);
+            for ready_chunk in mem::take(&mut self.rest) {
+                self.full.insert_unique(rehash(&ready_chunk), ready_chunk, rehash);
+            }
+        }
+        let table = if is_full(&self.full) { &mut self.rest } else { &mut self.full };
+        table.insert_unique(hashed, ready_chunk, rehash);
+    }
+
+    pub(crate) fn remove(&mut self, id: &ChunkId) -> Option<Arc<ReadyChunk>> {
+        let hashed = hash(self.seed, id);
+        let is_it = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
+        let entry = match self.full.find_entry(hashed, is_it) {
+            Ok(entry) => entry,
+            Err(_) => self.rest.find_entry(hashed, is_it).ok()?,
+        };
+        Some(entry.remove().0)
+    }
+
+    pub(crate) fn get(&self, id: &ChunkId) -> Option<&Arc<ReadyChunk>> {
+        let hashed = hash(self.seed, id);
+        let is_it = |ready_chunk: &Arc<ReadyChunk>| ready_chunk.id == *id;
+        self.full.find(hashed, is_it).or_else(|| self.rest.find(hashed, is_it))
+    }
+
+    /// Returns all chunks, in no particular order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ReadyChunk>> {
+        self.full.iter().chain(&self.rest)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.full.len() + self.rest.len()
+    }
+}
+
+/// Hashes the whole id with a seeded multiply-xor, which is many times faster than the standard hash.
+///
+/// Most ids are hashes already. But an attacker may choose them, for instance so that they share most of
+/// their bytes. Therefore every byte counts, and because of the seed an attacker cannot predict which ids
+/// collide.
+fn hash(seed: u64, id: &ChunkId) -> u64 {
+    id.as_chunks::<8>().0.iter().fold(seed, |state, word| {
+        let word = state ^ u64::from_le_bytes(*word);
+        let product = u128::from(word) * u128::from(MULTIPLIER);
+        word.wrapping_mul(MULTIPLIER) ^ u64::try_from(product >> 64).unwrap_or_default()
+    })
+}
+
+#[cfg(test)]
+#[path = "../../tests/unit/by_id.rs"]
+mod tests;

@@ -1,0 +1,35 @@
+//! `Found`: what a start has found in the data directories. The catalogue begins with it.
+
+use std::sync::Arc;
+
+use crate::catalogue::chunk_ref::ReadyChunk;
+use crate::catalogue::entry::Staged;
+use crate::catalogue::leases::Loaded;
+use crate::data_chunk::ChunkId;
+use crate::on_disk::record::{Hidden, Record};
+
+/// The contents of the data directories at the start.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// Ready chunks. They load fastest if most are sorted by dataset, first block and sequence.
+    pub(crate) ready: Vec<Arc<ReadyChunk>>,
+    /// Chunks that must not be visible.
+    pub(crate) hidden: Vec<(Record, Hidden)>,
+    /// Hidden chunks that are to be removed, but could not be checked. They may be gone already.
+    pub(crate) unseen: Vec<ChunkId>,
+    /// Chunks that are in the index but not on disk.
+    pub(crate) absent: Vec<Record>,
+    /// Staged parts of chunks.
+    pub(crate) staged: Vec<(ChunkId, Staged)>,
+    /// The leases in each data directory.
+    pub(crate) leases: Vec<Loaded>,
+}
+
+impl Found {
+    /// Returns the highest sequence number of all published chunks.
+    pub(crate) fn last_sequence(&self) -> u64 {
+        let ready = self.ready.iter().map(|ready_chunk| ready_chunk.sequence());
+        let hidden = self.hidden.iter().map(|(record, _)| record).chain(&self.absent);
+        ready.chain(hidden.map(|record| record.sequence)).max().unwrap_or_default()
+    }
+}

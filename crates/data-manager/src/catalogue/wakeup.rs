@@ -1,0 +1,37 @@
+//! `Wakeup`: tells the loop that there may be work.
+
+use tokio::sync::Notify;
+
+use crate::sync::atomic::{AtomicBool, Ordering};
+
+/// Wakes the loop. Dropped pins use it, on any thread.
+#[derive(Debug, Default)]
+pub(crate) struct Wakeup {
+    notified: Notify,
+    /// The last pin of a hidden chunk was dropped, so there may be chunks to remove.
+    is_unpinned: AtomicBool,
+}
+
+impl Wakeup {
+    /// Makes the loop look for chunks to remove. This returns at once and never fails, because `drop` calls
+    /// it, on any thread.
+    pub(crate) fn unpinned(&self) {
+        self.is_unpinned.store(true, Ordering::Release);
+        self.ring();
+    }
+
+    /// Returns whether `unpinned` was called since the last call of this.
+    pub(super) fn take_unpinned(&self) -> bool {
+        self.is_unpinned.swap(false, Ordering::AcqRel)
+    }
+
+    /// Wakes the loop.
+    pub(crate) fn ring(&self) {
+        self.notified.notify_one();
+    }
+
+    /// Waits for a call of `ring` or `unpinned`.
+    pub(crate) async fn notified(&self) {
+        self.notified.notified().await;
+    }
+}

@@ -1,0 +1,85 @@
+//! The fields that the snapshot and the journal of the index both have. Pure.
+
+use crate::data_chunk::BlockRange;
+use crate::file_name::check_file_names;
+use crate::on_disk::record::Record;
+
+/// The longest text. 64 names of 128 bytes and a path of 4,096 bytes fit.
+pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
+pub(super) const PATH_BYTES_MAX: usize = 4096;
+
+/// The file names of a chunk, and its path if it has one. Chunks with the same names share one set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NameSet<'a> {
+    pub(crate) names: &'a str,
+    pub(crate) foreign_path: Option<&'a str>,
+}
+
+/// Parses the result of [`joined_text`]. Names and path become parts of paths on disk, so the same rules
+/// apply as for a descriptor.
+///
+/// `valid_names` were checked before. A million chunks may have the same names.
+pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
+    if text.len() > TEXT_BYTES_MAX {
+        return None;
+    }
+    let text = std::str::from_utf8(text).ok()?;
+    let (names, foreign_path) = match text.split_once('\0') {
+        None => (text, None),
+        Some((names, path)) => (names, Some(path)),
+    };
+    let are_valid = valid_names == Some(names)
+        || (check_file_names(names.split('/')).is_ok() && names.split('/').is_sorted());
+    (are_valid && foreign_path.is_none_or(is_below)).then_some(NameSet { names, foreign_path })
+}
+
+fn is_below(path: &str) -> bool {
+    let is_name = |part: &str| !part.is_empty() && part != "." && part != "..";
+    path.len() <= PATH_BYTES_MAX && !path.contains('\0') && path.split('/').all(is_name)
+}
+
+pub(crate) fn block_range(first: u64, blocks: u64) -> Option<BlockRange> {
+    let end = first.checked_add(blocks)?;
+    (first < end).then_some(first..end)
+}
+
+/// A reader for fixed-width little-endian numbers.
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+
+impl Fields<'_> {
+    #[inline]
+    pub(crate) fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (taken, rest) = self.0.split_first_chunk::<N>()?;
+        self.0 = rest;
+        Some(*taken)
+    }
+
+    #[inline]
+    pub(crate) fn u32(&mut self) -> Option<u32> {
+        self.take().map(u32::from_le_bytes)
+    }
+
+    #[inline]
+    pub(super) fn six_bytes(&mut self) -> Option<u64> {
+        let (low, high) = (self.u32()?, self.take().map(u16::from_le_bytes)?);
+        Some(u64::from(high) << 32 | u64::from(low))
+    }
+
+    #[inline]
+    pub(crate) fn u64(&mut self) -> Option<u64> {
+        self.take().map(u64::from_le_bytes)
+    }
+}
+
+/// Returns the names. If the chunk is in another program's layout, a zero byte and its path follow.
+pub(crate) fn joined_text(record: &Record) -> String {
+    match &record.foreign_path {
+        None => record.names.to_string(),
+        Some(path) => format!("{}\0{path}", record.names),
+    }
+}
+
+/// Converts a count or a length. If it does not fit, the result is a number that no reader accepts.
+pub(crate) fn narrow(len: usize) -> u32 {
+    u32::try_from(len).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,82 @@
+//! Reads a published chunk back from the disk, and compares it with the checksums in its manifest.
+
+use std::io;
+
+use host::{Blocks, File};
+use tokio::sync::watch;
+
+use crate::data_dir::manifest::Manifest;
+use crate::data_dir::{OpenDir, scan};
+use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, file_sum, segment_count, segment_len};
+use crate::download::bandwidth::Bandwidth;
+use crate::faults;
+use crate::on_disk::record::Record;
+use crate::pool::blocking;
+use crate::verify::{Depth, VerifyProgress, VerifyReport};
+
+/// The settings and the progress of a verification.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reading<'a> {
+    pub(super) depth: Depth,
+    pub(super) rate: &'a Bandwidth,
+    pub(super) progress: &'a watch::Sender<VerifyProgress>,
+}
+
+/// Checks that a chunk has the bytes that were published. Without digests, only the lengths are checked.
+pub(crate) async fn read_back(data_dir: &OpenDir, record: &Record) -> io::Result<()> {
+    let (rate, progress) = (Bandwidth::new(None), watch::Sender::default());
+    let reading = Reading { depth: Depth::Digests, rate: &rate, progress: &progress };
+    verify_chunk(data_dir, record, reading, &mut VerifyReport::default()).await
+}
+
+/// Checks that a chunk is what was published, as thoroughly as `reading` says.
+pub(super) async fn verify_chunk(
+    data_dir: &OpenDir,
+    record: &Record,
+    reading: Reading<'_>,
+    found: &mut VerifyReport,
+) -> io::Result<()> {
+    blocking(|| scan::check(&data_dir.disk, record))?;
+    if record.foreign_path.is_some() {
+        found.without_digest += 1;
+        return Ok(());
+    }
+    if reading.depth == Depth::Lengths {
+        found.sound += 1;
+        // This allows the hold to be closed in between.
+        tokio::task::yield_now().await;
+        return Ok(());
+    }
+    let manifest = blocking(|| Manifest::read(&data_dir.disk, &record.path()))?;
+    let path = record.path();
+    for file in &manifest.files {
+        let opened = blocking(|| data_dir.disk.open_file(&path.join(&file.name)))?;
+        let algorithm = file.sum.algorithm();
+        let mut sums = Vec::new();
+        for segment in 0..segment_count(file.size) {
+            let bytes = segment_len(segment, file.size);
+            reading.rate.pass(bytes).await;
+            sums.push(blocking(|| hash(&opened, algorithm, segment, file.size))?);
+            found.bytes += bytes;
+            reading.progress.send_modify(|progress| progress.bytes_done += bytes);
+            tokio::task::yield_now().await;
+        }
+        if file_sum(algorithm, file.size, &sums) != Some(file.sum) {
+            let message = format!("{}: its bytes are not the ones that were published", file.name);
+            return Err(faults::invalid(message));
+        }
+    }
+    found.sound += 1;
+    Ok(())
+}
+
+/// Hashes a segment as it is on the disk. The page cache has what was written, which proves nothing about the
+/// disk.
+fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::Result<Sum> {
+    let wanted = usize::try_from(segment_len(segment, file_len)).unwrap_or_default();
+    let mut blocks = Blocks::new(wanted, segment * SEGMENT_BYTES);
+    file.read_blocks(&mut blocks)?;
+    let mut hasher = SegmentHasher::new(algorithm, segment, file_len);
+    hasher.update(blocks.bytes());
+    hasher.finish().ok_or_else(|| faults::invalid("the segment is not whole"))
+}

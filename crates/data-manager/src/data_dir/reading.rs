@@ -1,0 +1,32 @@
+//! Reads whole files of a data directory, up to a limit.
+
+use std::io;
+use std::path::Path;
+
+use host::Disk;
+
+use crate::faults;
+
+/// Returns the first bytes of a file, at most `bytes_max`.
+pub(crate) fn read_file(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    disk.open_file(path)?.read_all(bytes_max)
+}
+
+/// Like [`read_file`], for text that can be done without: nothing is returned if it cannot be read.
+pub(crate) fn read_text(disk: &Disk, path: &Path, bytes_max: u64) -> String {
+    String::from_utf8(read_file(disk, path, bytes_max).unwrap_or_default()).unwrap_or_default()
+}
+
+/// Returns the contents of a file as they are on the disk. After a failed sync, the page cache may have data
+/// that is not there.
+///
+/// A file of more than `bytes_max` is `InvalidData`.
+pub(crate) fn read_uncached(disk: &Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let file = disk.open_file(path)?;
+    file.evict()?;
+    let len = file.len()?;
+    if len > bytes_max {
+        return Err(faults::invalid(format!("it has {len} bytes, and at most {bytes_max} are read")));
+    }
+    file.read_all(bytes_max)
+}

@@ -1,0 +1,166 @@
+//! `ThroughputCheck`: decides whether a body is so slow that it is requested again. Pure.
+
+use std::time::Duration;
+
+/// A body is given up if it brings fewer bytes than this in `CRAWL_TIME` of waiting.
+pub(crate) const CRAWL_BYTES: u64 = 16 << 10;
+
+pub(crate) const CRAWL_TIME: Duration = Duration::from_secs(15);
+
+/// A body is outpaced if it brings less than one part in this many of what others bring, over `OUTPACED_TIME`
+/// of waiting. The time doubles with each body of a run, because the object itself may be slow.
+const OUTPACED_DIVISOR: u64 = 8;
+
+const OUTPACED_TIME: Duration = Duration::from_secs(1);
+
+/// After this many outpaced bodies of a run, the next one may be slow.
+const OUTPACED_MAX: u32 = 4;
+
+/// A body that cannot be continued by another is given up after this time. The time doubles with each attempt
+/// of its chunk, up to `HOPELESS_DOUBLED_MAX` times.
+const HOPELESS_TIME: Duration = Duration::from_secs(15);
+
+const HOPELESS_DOUBLED_MAX: u32 = 8;
+
+/// The speed of the bodies of one run.
+#[derive(Debug, Default)]
+pub(crate) struct ThroughputCheck {
+    body: Part,
+    /// What has arrived since the last check whether the body crawls. `since_outpaced` is for the comparison
+    /// with others.
+    of_late: Part,
+    since_outpaced: Part,
+    /// How many bodies of the run were outpaced.
+    pub(crate) outpaced: u32,
+}
+
+/// The bytes that have arrived, and the time spent waiting for them.
+#[derive(Debug, Default, Clone, Copy)]
+struct Part {
+    bytes: u64,
+    waited: Duration,
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    Sound,
+    /// Others are many times as fast, so the rest is requested again.
+    Outpaced,
+    /// Almost nothing arrives.
+    Crawling,
+}
+
+impl ThroughputCheck {
+    /// Begins another body.
+    pub(crate) fn begin(&mut self) {
+        *self = ThroughputCheck { outpaced: self.outpaced, ..ThroughputCheck::default() };
+    }
+
+    /// Returns the bytes of this body so far, and the time spent waiting for them.
+    pub(crate) fn body(&self) -> (u64, Duration) {
+        (self.body.bytes, self.body.waited)
+    }
+
+    /// Adds a piece, and checks the body. `others` is what other bodies bring per second, if known.
+    pub(crate) fn on_piece(&mut self, bytes: u64, waited: Duration, others: Option<u64>) -> Pace {
+        for part in [&mut self.body, &mut self.of_late, &mut self.since_outpaced] {
+            part.bytes += bytes;
+            part.waited += waited;
+        }
+        if self.of_late.waited >= CRAWL_TIME && std::mem::take(&mut self.of_late).bytes < CRAWL_BYTES {
+            return Pace::Crawling;
+        }
+        let Some(time) = self.outpaced_time().filter(|time| self.since_outpaced.waited >= *time) else {
+            return Pace::Sound;
+        };
+        let part = std::mem::take(&mut self.since_outpaced);
+        let waited_ms = u64::try_from(time.max(part.waited).as_millis()).unwrap_or(u64::MAX);
+        let usual = others.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
+        if part.bytes.saturating_mul(OUTPACED_DIVISOR) >= usual {
+            return Pace::Sound;
+        }
+        self.outpaced += 1;
+        Pace::Outpaced
+    }
+
+    /// Returns whether a body that cannot be continued by another should start over, because it has brought
+    /// much less than bodies did `before`. It gets more time with each attempt of its chunk, because the
+    /// object or the link may have become slow.
+    pub(crate) fn is_hopeless(&self, tries: u32, before: Option<u64>) -> bool {
+        let time = HOPELESS_TIME * (1 << tries.min(HOPELESS_DOUBLED_MAX));
+        let waited_ms = u64::try_from(self.body.waited.as_millis()).unwrap_or(u64::MAX);
+        let usual = before.unwrap_or_default().saturating_mul(waited_ms) / 1_000;
+        self.body.waited >= time && self.body.bytes.saturating_mul(OUTPACED_DIVISOR) < usual
+    }
+
+    /// Returns how long the body may be silent before it is outpaced, or `None` if it no longer can be.
+    pub(crate) fn silence_max(&self) -> Option<Duration> {
+        Some(self.outpaced_time()?.saturating_sub(self.since_outpaced.waited))
+    }
+
+    fn outpaced_time(&self) -> Option<Duration> {
+        (self.outpaced < OUTPACED_MAX).then(|| OUTPACED_TIME * (1 << self.outpaced))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn a_body_is_outpaced_after_a_second_at_less_than_an_eighth_of_what_others_bring() {
+        let mut throughput = ThroughputCheck::default();
+        for _ in 0..9 {
+            assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Pace::Sound);
+        }
+        assert_eq!(throughput.silence_max(), Some(100 * MS));
+        assert_eq!(throughput.on_piece(12_000, 100 * MS, Some(1_000_000)), Pace::Outpaced);
+        let mut throughput = ThroughputCheck::default();
+        for _ in 0..100 {
+            assert_eq!(throughput.on_piece(13_000, 100 * MS, Some(1_000_000)), Pace::Sound);
+            assert_eq!(throughput.outpaced, 0);
+        }
+    }
+
+    #[test]
+    fn each_body_of_a_run_has_twice_the_time_and_the_fifth_is_left_alone() {
+        let mut throughput = ThroughputCheck::default();
+        for seconds in [1, 2, 4, 8] {
+            throughput.begin();
+            assert_eq!(throughput.silence_max(), Some(Duration::from_secs(seconds)));
+            assert_eq!(throughput.on_piece(1, 999 * MS, Some(1 << 30)), Pace::Sound);
+            assert_eq!(throughput.on_piece(1, Duration::from_secs(seconds), Some(1 << 30)), Pace::Outpaced);
+        }
+        assert_eq!(throughput.silence_max(), None);
+        throughput.begin();
+        assert_eq!(throughput.on_piece(1, 14_999 * MS, Some(1 << 30)), Pace::Sound);
+        assert_eq!(throughput.on_piece(1, MS, Some(1 << 30)), Pace::Crawling);
+    }
+
+    #[test]
+    fn a_body_that_nobody_can_go_on_with_is_given_up_later_at_each_try() {
+        for tries in 0..12 {
+            let mut throughput = ThroughputCheck::default();
+            let seconds = 15 << tries.min(8);
+            for second in 1..=seconds {
+                assert!(!throughput.is_hopeless(tries, Some(1_000_000)), "try {tries}, second {second}");
+                assert_eq!(throughput.on_piece(8_000, 1_000 * MS, None), Pace::Sound);
+            }
+            assert!(throughput.is_hopeless(tries, Some(1_000_000)), "try {tries}");
+            assert!(!throughput.is_hopeless(tries, Some(64_000)) && !throughput.is_hopeless(tries, None));
+        }
+    }
+
+    #[test]
+    fn where_nothing_is_known_of_others_a_body_may_be_slow_but_not_crawl() {
+        let mut throughput = ThroughputCheck::default();
+        for _ in 0..14 {
+            assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Pace::Sound);
+        }
+        assert_eq!(throughput.on_piece(1_000, 1_000 * MS, None), Pace::Crawling);
+        assert_eq!(throughput.body(), (15_000, Duration::from_secs(15)));
+    }
+}

@@ -1,0 +1,7 @@
+//! Converts a time to the unit in which it is stored and compared. Pure.
+
+use std::time::Duration;
+
+pub(crate) fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

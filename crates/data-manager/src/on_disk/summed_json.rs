@@ -1,0 +1,37 @@
+//! JSON documents that end in their own checksum, which a few lines of script can verify.
+
+use serde::Serialize;
+
+use crate::text::shown;
+
+/// The bytes around the checksum, which is the last field of the document.
+const CHECK_BEFORE: &[u8] = b",\n  \"check\": \"";
+
+const CHECK_AFTER: &[u8] = b"\"\n}\n";
+
+/// Returns the document with its checksum, formatted for people. The same document always gives the same
+/// bytes.
+pub(crate) fn encode_with_sum(document: &impl Serialize) -> Vec<u8> {
+    let mut bytes = serde_json::to_vec_pretty(document).expect("numbers, strings and lists become JSON");
+    bytes.truncate(bytes.len().saturating_sub(b"\n}".len()));
+    let sum = crc32fast::hash(&bytes);
+    bytes.extend_from_slice(CHECK_BEFORE);
+    bytes.extend_from_slice(format!("{sum:08x}").as_bytes());
+    bytes.extend_from_slice(CHECK_AFTER);
+    bytes
+}
+
+/// Verifies the checksum. It covers every byte before the comma in front of it, so that other programs can
+/// compute it too.
+pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
+    let not_ours = "it does not end in the field `check`: it is cut off, or another program wrote it";
+    let rest = bytes.strip_suffix(CHECK_AFTER).ok_or(not_ours)?;
+    let (rest, found) = rest.split_last_chunk::<8>().ok_or(not_ours)?;
+    let covered = rest.strip_suffix(CHECK_BEFORE).ok_or(not_ours)?;
+    let sum = format!("{:08x}", crc32fast::hash(covered));
+    if found == sum.as_bytes() {
+        Ok(())
+    } else {
+        Err(format!("its sum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
+    }
+}

@@ -1,0 +1,13 @@
+//! The result of a request to a source, and the URL in its error.
+
+use url::Url;
+
+use crate::data_source::{SourceError, redacted};
+
+pub(super) type SourceResult<T> = Result<T, SourceError>;
+
+/// Puts the URL in front of an error's message.
+pub(super) fn about(url: &Url, mut error: SourceError) -> SourceError {
+    error.message = format!("{}: {}", redacted(url), error.message);
+    error
+}

@@ -1,0 +1,17 @@
+//! Text from outside: reads a number in it, and prepares it for a message. Pure.
+
+/// The most characters of an invalid name that are shown in a message.
+const SHOWN_CHARACTERS_MAX: usize = 64;
+
+/// Parses digits only. The standard parser accepts a sign too.
+pub(crate) fn parse_digits(text: &str) -> Option<u64> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
+}
+
+/// Prepares text from outside for a message: escaped, quoted and shortened.
+pub(crate) fn shown(text: &str) -> String {
+    let mut escaped = text.escape_debug();
+    let cut: String = escaped.by_ref().take(SHOWN_CHARACTERS_MAX).collect();
+    let more = if escaped.next().is_some() { "..." } else { "" };
+    format!("\"{cut}{more}\"")
+}
