@@ -46,7 +46,8 @@ use crate::event::{EVENTS_BEHIND_MAX, Event, Watch};
 use crate::lease::{Lease, LeaseStatus, milliseconds_of};
 use crate::on_disk::record::{Hidden, Record};
 use crate::status::ChunkStatus;
-use crate::sync::{Condvar, Mutex, MutexGuard};
+use crate::sync::atomic::{AtomicBool, Ordering};
+use crate::sync::{Condvar, Mutex, MutexGuard, PlainMutex, lock};
 
 pub(crate) use self::action::{Action, Intent, Order, Removal};
 pub(crate) use self::disks::{Disks, Room};
@@ -76,7 +77,11 @@ pub(crate) struct DataCatalogue {
     changed_in_tasks: Notify,
     /// The snapshot that readers use without a lock.
     pub(crate) visible: Published,
-    events: broadcast::Sender<Event>,
+    /// `None` after the hold was closed, which ends the watchers. Locked to clone it or take it.
+    events: PlainMutex<Option<broadcast::Sender<Event>>>,
+    /// Set under the lock of the state. A call therefore either is refused, or has made its change before the
+    /// loop ends.
+    is_closed: AtomicBool,
     wakeup: Arc<Wakeup>,
     started: Duration,
 }
@@ -124,7 +129,8 @@ impl DataCatalogue {
             changed: Condvar::new(),
             changed_in_tasks: Notify::new(),
             visible: Published::new(snapshot, clock),
-            events: broadcast::Sender::new(EVENTS_BEHIND_MAX),
+            events: Some(broadcast::Sender::new(EVENTS_BEHIND_MAX)).into(),
+            is_closed: AtomicBool::new(false),
             wakeup,
             started,
         }
@@ -136,7 +142,24 @@ impl DataCatalogue {
     }
 
     pub(crate) fn watch(&self) -> Watch {
-        Watch { receiver: self.events.subscribe() }
+        let ended = || broadcast::channel(1).1;
+        Watch { receiver: lock(&self.events).as_ref().map_or_else(ended, broadcast::Sender::subscribe) }
+    }
+
+    /// Refuses all further calls, and ends all waits and watchers. Tasks still report their ends.
+    pub(crate) fn close(&self) {
+        self.change(|state, effects| {
+            if !self.is_closed.swap(true, Ordering::AcqRel) {
+                state.leases.close();
+                effects.is_news = true;
+            }
+        });
+        let events = lock(&self.events).take();
+        drop(events);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -161,6 +184,7 @@ impl DataCatalogue {
         }
         let is_news = effects.is_news || !effects.events.is_empty();
         state.changes += u64::from(is_news);
+        let watchers = if effects.events.is_empty() { None } else { lock(&self.events).clone() };
         drop(state);
         // If this drops the last reference to a chunk, it wakes the loop.
         drop(effects.released);
@@ -171,9 +195,11 @@ impl DataCatalogue {
             self.changed.notify_all();
             self.changed_in_tasks.notify_waiters();
         }
-        for event in effects.events {
-            // An error means that there are no watchers.
-            drop(self.events.send(event));
+        if let Some(watchers) = watchers {
+            for event in effects.events {
+                // An error means that there are no watchers.
+                drop(watchers.send(event));
+            }
         }
         if effects.wakes {
             self.wakeup.ring();
@@ -183,35 +209,43 @@ impl DataCatalogue {
 
     // ---- calls ----
 
+    /// Like `change`, for a caller. It is refused if the hold is closed.
+    fn call<R>(&self, work: impl FnOnce(&mut State, &mut Effects) -> Result<R>) -> Result<R> {
+        self.change(|state, effects| if self.is_closed() { Err(closed()) } else { work(state, effects) })
+    }
+
     pub(crate) fn get(&self, id: &ChunkId) -> Option<ChunkRef> {
         self.lock().ready_chunks.get(id).map(|ready_chunk| ChunkRef::pin(ready_chunk, &self.visible.clock))
     }
 
     pub(crate) fn want(&self, wanted: Wanted) -> Result<()> {
-        self.change(|state, effects| state.want(wanted, effects))
+        self.call(|state, effects| state.want(wanted, effects))
     }
 
+    /// Returns whether the chunk was known, and its deletion can be recorded.
     pub(crate) fn unwant(&self, id: ChunkId) -> bool {
-        self.change(|state, effects| state.unwant(id, effects))
+        self.call(|state, effects| Ok(state.unwant(id, effects) && state.stuck_in(&id).is_none()))
+            .unwrap_or(false)
     }
 
     pub(crate) fn apply(&self, (id, drop): (String, Dropping), wanted: Vec<Wanted>) -> Result<()> {
         let members: HashSet<ChunkId> = wanted.iter().map(|wanted| wanted.chunk.id).collect();
         let assignment = AssignmentProgress::new(id, members, drop);
-        self.change(|state, effects| state.apply(assignment, wanted, effects))
+        self.call(|state, effects| state.apply(assignment, wanted, effects))
     }
 
     pub(crate) fn applied(&self) -> Option<String> {
         self.lock().assignment.as_ref().and_then(AssignmentProgress::applied).map(str::to_string)
     }
 
-    pub(crate) fn set_limits(&self, free_bytes_min: u64, chunks_in_flight_max: usize) {
-        self.change(|state, effects| {
+    pub(crate) fn set_limits(&self, free_bytes_min: u64, chunks_in_flight_max: usize) -> Result<()> {
+        self.call(|state, effects| {
             state.disks.set_free_bytes_min(free_bytes_min);
             state.chunks_in_flight_max = chunks_in_flight_max;
             state.retry_what_had_no_room(effects.now);
             effects.wakes = true;
-        });
+            Ok(())
+        })
     }
 
     /// Calls `look` after every change until it returns a value. Returns `None` after `time`.
@@ -263,7 +297,7 @@ impl DataCatalogue {
         change: impl FnOnce(&mut State, Moment) -> Result<LeaseChange>,
     ) -> Result<LeaseChange> {
         let at = self.moment();
-        self.change(|state, effects| {
+        self.call(|state, effects| {
             effects.wakes = true;
             change(state, at)
         })
@@ -284,14 +318,6 @@ impl DataCatalogue {
     pub(crate) fn leases(&self) -> Vec<LeaseStatus> {
         let at = self.moment();
         self.lock().lease_statuses(at)
-    }
-
-    /// Ends all waits for leases, because none are written any more.
-    pub(crate) fn close_leases(&self) {
-        self.change(|state, effects| {
-            state.leases.close();
-            effects.is_news = true;
-        });
     }
 
     // ---- current state ----
@@ -387,6 +413,11 @@ impl DataCatalogue {
     pub(crate) fn removed(&self, id: ChunkId, task: u64) {
         self.change(|state, effects| state.removed(id, task, effects));
     }
+}
+
+/// Returns the error of a call to a closed hold.
+pub(crate) fn closed() -> Error {
+    Error::new(ErrorKind::Closed, "the hold is closed: open it again")
 }
 
 /// Turns the outcome of a lease change into a result. `None` means that there was no outcome in time.

@@ -2,6 +2,7 @@
 //!
 //! Most calls only read or change what is in memory. Slow work runs in the background, in `TasksManager`.
 
+mod closing;
 mod leasing;
 mod waiting;
 
@@ -35,7 +36,7 @@ use crate::sorted::sorted;
 use crate::sources::Sources;
 use crate::status::{ChunkProgress, ChunkStatus, DataDirStatus, PinStatus, SourceStatus, Totals};
 use crate::tasks::{LoopWork, TasksManager};
-use crate::verify::{self, Verification, Verify};
+use crate::verify::{Verification, Verifications, Verify};
 
 /// Removals that may move or delete files at the same time. This is enough to keep a disk busy.
 const REMOVALS_ON_DISK_MAX: usize = 4;
@@ -77,7 +78,7 @@ pub trait DataManager: Send + Sync {
     fn delete_chunk(&self, chunk_id: ChunkId);
 }
 
-/// The hold. It is cheap to clone, and is closed when the last clone is dropped.
+/// The hold. It is cheap to clone. Dropping the last clone is like [`DataManagerImpl::close`], and waits as long.
 #[derive(Clone)]
 pub struct DataManagerImpl {
     inner: Arc<Inner>,
@@ -89,6 +90,7 @@ struct Inner {
     data_dirs: Vec<Arc<OpenDir>>,
     tasks: TasksManager,
     names: DatasetNames,
+    verifications: Verifications,
     access: Access,
 }
 
@@ -104,13 +106,16 @@ pub struct Parts {
     pub sources: Vec<(String, Arc<dyn DataSource>)>,
     /// The runtime to run on, which must outlive the hold. Default: threads of the hold's own.
     ///
-    /// On a single-threaded runtime all work happens on that thread, as simulations need it, and
-    /// [`DataManagerImpl::close`] does not wait for the work to end.
+    /// On a single-threaded runtime all work happens on that thread, as simulations need it. Every sync then
+    /// stalls the runtime's other tasks, and only [`DataManagerImpl::close_in_task`] waits for the work to end.
+    /// Other programs with such a runtime leave this `None`.
     pub runtime: Option<Handle>,
 }
 
 impl DataManagerImpl {
     /// Opens the chunks in the given directories, and continues what an earlier run left unfinished.
+    ///
+    /// This reads and syncs, and so blocks the thread. Async code calls it in `spawn_blocking`.
     ///
     /// If the allocator is glibc's, the process keeps up to 32 MiB of freed memory for the bodies of later
     /// downloads.
@@ -172,9 +177,11 @@ impl DataManagerImpl {
             (limits.free_bytes_min, limits.chunks_in_flight_max as usize),
             clock.clone(),
         ));
-        let tasks = parts.runtime.map_or_else(TasksManager::new, |runtime| Ok(TasksManager::on(runtime)))?;
+        let mut tasks =
+            parts.runtime.map_or_else(TasksManager::new, |runtime| Ok(TasksManager::on(runtime)))?;
         // Timers belong to the runtime that creates them.
-        let _inside = tasks.handle.enter();
+        let runtime = tasks.handle.clone();
+        let _inside = runtime.enter();
         let shared = Arc::new(Shared {
             scheduler: RequestScheduler::new(limits, clock.clone()),
             bandwidth: Bandwidth::new(limits.bytes_per_second_max),
@@ -199,7 +206,15 @@ impl DataManagerImpl {
         for data_dir in &data_dirs {
             tasks.spawn(recheck::settle(Arc::clone(&shared), Arc::clone(data_dir)));
         }
-        let inner = Inner { catalogue, shared, data_dirs, tasks, names, access };
+        let inner = Inner {
+            catalogue,
+            shared,
+            data_dirs,
+            tasks,
+            names,
+            verifications: Verifications::default(),
+            access,
+        };
         Ok(DataManagerImpl { inner: Arc::new(inner) })
     }
 
@@ -241,8 +256,9 @@ impl DataManagerImpl {
     /// them first.
     ///
     /// # Errors
-    /// Returns `Invalid` if [`DataManagerImpl::download_chunk`] would.
+    /// Returns `Invalid` if [`DataManagerImpl::download_chunk`] would, and `Closed` after the hold was closed.
     pub fn check_chunk(&self, chunk: DataChunk) -> Result<()> {
+        self.check_open()?;
         self.checked(chunk).map(drop)
     }
 
@@ -260,7 +276,11 @@ impl DataManagerImpl {
     }
 
     /// Hides a chunk at once, stops its download within milliseconds, and removes its files after the last
-    /// pin is dropped. Returns whether the chunk was known.
+    /// pin is dropped. [`DataManagerImpl::wait_gone`] waits for that.
+    ///
+    /// Returns whether the chunk was known and is being deleted. A closed hold changes nothing and returns
+    /// `false`. If a sync of the chunk's data directory has failed, the result is `false` too: the chunk is
+    /// hidden, but is back after the next start.
     #[expect(clippy::must_use_candidate, reason = "it is called for its effect")]
     pub fn delete_chunk(&self, chunk_id: ChunkId) -> bool {
         self.inner.access == Access::Own && self.inner.catalogue.unwant(chunk_id)
@@ -301,19 +321,26 @@ impl DataManagerImpl {
     }
 
     /// Returns the chunk that contains the block, and pins it. If several do, it is the one with the highest
-    /// first block, and of those the one published last.
+    /// first block, and of those the one published last. A closed hold returns `None`, because its pins would
+    /// protect nothing.
     pub fn find_chunk(&self, dataset_id: DatasetId, block_number: u64) -> Option<ChunkRef> {
-        self.inner.catalogue.visible.find(&dataset_id, block_number)
+        self.inner.catalogue.visible.find(&dataset_id, block_number).filter(|_| !self.is_closed())
     }
 
-    /// Returns the chunk with this id, and pins it.
+    /// Returns the chunk with this id, and pins it. A closed hold returns `None`.
     pub fn get_chunk(&self, chunk_id: ChunkId) -> Option<ChunkRef> {
-        self.inner.catalogue.get(&chunk_id)
+        self.inner.catalogue.get(&chunk_id).filter(|_| !self.is_closed())
     }
 
     /// Returns all chunks in a range and the gaps between them, as of one moment. The chunks are pinned
-    /// together.
+    /// together. In a closed hold the whole range is a gap.
     pub fn find_range(&self, dataset_id: DatasetId, range: BlockRange) -> RangeView {
+        if self.is_closed() {
+            return RangeView {
+                chunks: Vec::new(),
+                gaps: Vec::from_iter((!range.is_empty()).then_some(range)),
+            };
+        }
         self.inner.catalogue.visible.find_range(&dataset_id, range)
     }
 
@@ -377,7 +404,10 @@ impl DataManagerImpl {
     /// # Ok::<(), data_manager::Error>(())
     /// ```
     pub fn note_dataset(&self, name: &str) {
-        self.inner.names.note(name);
+        // The data directory of a closed hold may belong to another one.
+        if !self.is_closed() {
+            self.inner.names.note(name);
+        }
     }
 
     /// Returns the name of a dataset, if it is known.
@@ -425,14 +455,15 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Closed` after the hold was closed.
     pub fn verify(&self, what: Verify) -> Result<Verification> {
+        // In this order, a hold that is closed meanwhile either ends this verification or refuses it.
+        let (reporter, verification) = self.inner.verifications.begin();
         self.check_open()?;
-        let (reporter, verification) = verify::verification();
         let shared = Arc::clone(&self.inner.shared);
         self.inner.tasks.spawn(verification::verify(shared, self.inner.data_dirs.clone(), what, reporter));
         Ok(verification)
     }
 
-    // ---- limits, and closing ----
+    // ---- limits ----
 
     /// Returns the current limits.
     pub fn limits(&self) -> Limits {
@@ -442,42 +473,12 @@ impl DataManagerImpl {
     /// Changes the limits, also for downloads in progress.
     ///
     /// # Errors
-    /// Returns `Invalid` if a limit is out of range. Nothing changes then.
+    /// Returns `Invalid` if a limit is out of range, and `Closed` after the hold was closed. Nothing changes then.
     pub fn set_limits(&self, limits: Limits) -> Result<()> {
         check_limits(&limits)?;
-        self.inner.catalogue.set_limits(limits.free_bytes_min, limits.chunks_in_flight_max as usize);
+        self.inner.catalogue.set_limits(limits.free_bytes_min, limits.chunks_in_flight_max as usize)?;
         self.inner.shared.bandwidth.set_rate(limits.bytes_per_second_max);
         self.inner.shared.scheduler.set_limits(limits);
-        Ok(())
-    }
-
-    /// Stops downloads so that the next start can continue them, finishes chunks that are being published,
-    /// and releases the data directories. Blocks until this is done, for ten seconds at most.
-    ///
-    /// Pins of ready chunks stay valid after that. Deleted chunks are different: pins keep their files only
-    /// while this hold is open. The next start, in this process or another, removes them even if they are
-    /// still pinned.
-    pub fn close(&self) {
-        self.inner.tasks.close();
-    }
-
-    /// Like [`DataManagerImpl::close`], for a hold on a runtime given in [`Parts::runtime`].
-    pub async fn close_in_task(&self) {
-        self.inner.tasks.close_in_task().await;
-    }
-
-    fn check_owned(&self) -> Result<()> {
-        if self.inner.access == Access::Look {
-            let message = "the hold was opened to look at what is there, and changes nothing";
-            return Err(Error::new(ErrorKind::Closed, message));
-        }
-        self.check_open()
-    }
-
-    fn check_open(&self) -> Result<()> {
-        if self.inner.tasks.stop.is_cancelled() {
-            return Err(Error::new(ErrorKind::Closed, "the hold is closed: open it again"));
-        }
         Ok(())
     }
 }

@@ -11,11 +11,13 @@ pub(crate) use shuttle::sync::{Condvar, Mutex, MutexGuard, atomic};
 
 #[cfg(all(test, feature = "interleavings"))]
 pub(crate) use self::scheduled::ArcSwap;
-pub(crate) use self::uncontrolled::lock;
+pub(crate) use self::uncontrolled::{PlainMutex, lock};
 
 /// For locks that the `interleavings` tests do not control.
 mod uncontrolled {
     use std::sync::{Mutex, MutexGuard, PoisonError};
+
+    pub(crate) type PlainMutex<T> = Mutex<T>;
 
     /// Locks data that is usable even if a thread has panicked while it held the lock.
     pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,15 +1,15 @@
 //! `TasksManager`: owns the threads of the hold, runs its background tasks, and runs the loop that starts
 //! them. The catalogue decides what to start.
 
+mod ending;
 pub(crate) mod io_task;
 
 use std::num::NonZero;
-use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cancel::Cancel;
@@ -17,8 +17,9 @@ use crate::catalogue::{Action, Intent, Wakeup};
 use crate::data_dir::publisher::{Publisher, Target, Work};
 use crate::download::shared::Shared;
 use crate::error::{Error, Result};
-use crate::pool::blocking;
+use crate::pool::{blocking, blocking_anywhere, runs_spawned_tasks};
 use crate::sync::lock;
+use crate::tasks::ending::Ending;
 
 /// While downloads start, the free space is read again after this time.
 const SPACE_AGE: Duration = Duration::from_millis(100);
@@ -39,13 +40,12 @@ const CLOSE_TIME: Duration = Duration::from_secs(10);
 /// The threads, the loop and the tasks of the hold.
 #[derive(Debug)]
 pub(crate) struct TasksManager {
-    /// `None` on the caller's runtime, and after `close`.
-    runtime: Mutex<Option<Runtime>>,
     pub(crate) handle: Handle,
     /// Set when the hold is closed.
-    pub(crate) stop: Cancel,
-    /// The loop, and a channel that closes when it has ended.
-    main: Mutex<Option<(JoinHandle<()>, Receiver<()>)>>,
+    stop: Cancel,
+    ending: Arc<Ending>,
+    /// Whether the loop was started. It then reaches the ending.
+    has_loop: bool,
     /// Tasks that do not report their end to the catalogue. The lock is held to add one, and to take all of
     /// them at the end.
     extras: Arc<Mutex<JoinSet<()>>>,
@@ -74,27 +74,23 @@ impl TasksManager {
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .build()
             .map_err(failed)?;
-        let tasks = TasksManager::on(runtime.handle().clone());
-        *lock(&tasks.runtime) = Some(runtime);
+        let mut tasks = TasksManager::on(runtime.handle().clone());
+        tasks.ending = Arc::new(Ending::of(runtime));
         Ok(tasks)
     }
 
     /// Uses the caller's runtime, which must outlive the hold.
     pub(crate) fn on(handle: Handle) -> TasksManager {
-        TasksManager {
-            runtime: Mutex::new(None),
-            handle,
-            stop: Cancel::default(),
-            main: Mutex::new(None),
-            extras: Arc::default(),
-        }
+        let (stop, ending, extras) = Default::default();
+        TasksManager { handle, stop, ending, has_loop: false, extras }
     }
 
     /// Starts the loop and the publishers.
-    pub(crate) fn start(&self, work: LoopWork, publishers: Vec<Publisher>) {
+    pub(crate) fn start(&mut self, work: LoopWork, publishers: Vec<Publisher>) {
         let (stop, extras) = (self.stop.clone(), Arc::clone(&self.extras));
-        let (running, ended) = mpsc::sync_channel(0);
-        let main = self.handle.spawn(async move {
+        let running = Running(Arc::clone(&self.ending));
+        self.has_loop = true;
+        self.handle.spawn(async move {
             let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
             run(work, publishers, stop).await;
             let mut extras = std::mem::take(&mut *lock(&extras));
@@ -105,7 +101,6 @@ impl TasksManager {
             }
             drop(running);
         });
-        *lock(&self.main) = Some((main, ended));
     }
 
     /// Runs a future until it ends or the hold is closed.
@@ -131,33 +126,55 @@ impl TasksManager {
     ///
     /// The wait blocks the calling thread. A multi-threaded runtime continues on its other threads.
     pub(crate) fn close(&self) {
-        self.stop.cancel();
-        let main = lock(&self.main).take();
-        let has_threads = self.handle.runtime_flavor() != RuntimeFlavor::CurrentThread;
-        if has_threads && let Some((_, ended)) = main {
-            // Nothing is ever sent, so every result is the end of the loop or of the time.
-            let _ended = blocking(|| ended.recv_timeout(CLOSE_TIME));
-        }
-        if let Some(runtime) = lock(&self.runtime).take() {
-            // This never blocks, so that a hold may be dropped inside a task of another runtime.
-            runtime.shutdown_background();
+        self.stop();
+        if !self.ending.reached.is_cancelled() && self.can_work_meanwhile() {
+            blocking_anywhere(|| self.ending.wait(CLOSE_TIME));
         }
     }
 
     /// Like `close`, but async. It also works on a single-threaded runtime of the caller.
     pub(crate) async fn close_in_task(&self) {
-        self.stop.cancel();
-        let main = lock(&self.main).take();
-        if let Some((main, _)) = main {
-            // An error means that the loop panicked, which was logged, or did not end in time.
-            drop(tokio::time::timeout(CLOSE_TIME, main).await);
+        self.stop();
+        // The timer runs on the hold's runtime, because the caller's may have none.
+        let mut timer = JoinSet::new();
+        timer.spawn_on(async { sleep(CLOSE_TIME).await }, &self.handle);
+        tokio::select! {
+            biased;
+            () = self.ending.reached.cancelled() => {}
+            _ = timer.join_next() => {}
         }
+    }
+
+    fn stop(&self) {
+        self.stop.cancel();
+        if !self.has_loop {
+            self.ending.reach();
+        }
+    }
+
+    /// Returns whether the tasks can end while this thread waits. A single-threaded runtime works only inside
+    /// its `block_on`. That is assumed to be running on another thread if this one is in `spawn_blocking`.
+    fn can_work_meanwhile(&self) -> bool {
+        self.handle.runtime_flavor() != RuntimeFlavor::CurrentThread
+            || (tokio::task::try_id().is_some() && !runs_spawned_tasks())
     }
 }
 
 impl Drop for TasksManager {
     fn drop(&mut self) {
-        self.close();
+        // Whoever has closed the hold before has waited as long as they wanted.
+        if !self.stop.is_cancelled() {
+            self.close();
+        }
+    }
+}
+
+/// Reaches the ending when the loop is over, also if it has panicked or its runtime was dropped.
+struct Running(Arc<Ending>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.reach();
     }
 }
 
@@ -208,8 +225,11 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
     while tasks.join_next().await.is_some() {}
     // Records deletions that were requested just before the end, so that the next start does not undo them.
     note(&work.targets, work.shared.catalogue.change(|state, _| state.take_intents())).await;
+    for action in work.shared.catalogue.change(|state, _| state.last_actions()) {
+        start(&work, action, &mut tasks, &stop).await;
+    }
+    while tasks.join_next().await.is_some() {}
     rest(&work.targets).await;
-    work.shared.catalogue.close_leases();
     drop(work);
     while publishing.join_next().await.is_some() {}
 }

@@ -1,8 +1,11 @@
 //! Requests, progress and results of a verification.
 
+use std::sync::{Arc, Mutex, Weak};
+
 use tokio::sync::{oneshot, watch};
 
 use crate::data_chunk::ChunkId;
+use crate::sync::lock;
 
 /// Which chunks to verify, how thoroughly, and how fast.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -64,18 +67,48 @@ pub struct Verification {
     progress: watch::Receiver<VerifyProgress>,
 }
 
+/// Where a report is sent. It is empty after that, and after the hold was closed.
+type Outlet = Mutex<Option<oneshot::Sender<VerifyReport>>>;
+
 /// The sending end of a [`Verification`].
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    pub(crate) report: oneshot::Sender<VerifyReport>,
+    outlet: Arc<Outlet>,
     pub(crate) progress: watch::Sender<VerifyProgress>,
 }
 
-/// Returns the two ends of a new verification.
-pub(crate) fn verification() -> (Reporter, Verification) {
-    let (report_in, report) = oneshot::channel();
-    let (progress_in, progress) = watch::channel(VerifyProgress::default());
-    (Reporter { report: report_in, progress: progress_in }, Verification { report: Some(report), progress })
+impl Reporter {
+    pub(crate) fn finish(self, report: VerifyReport) {
+        let sender = lock(&self.outlet).take();
+        // The caller may no longer wait.
+        drop(sender.map(|sender| sender.send(report)));
+    }
+}
+
+/// The running verifications of a hold.
+#[derive(Debug, Default)]
+pub(crate) struct Verifications(Mutex<Vec<Weak<Outlet>>>);
+
+impl Verifications {
+    /// Returns the two ends of a new verification.
+    pub(crate) fn begin(&self) -> (Reporter, Verification) {
+        let (report_in, report) = oneshot::channel();
+        let (progress_in, progress) = watch::channel(VerifyProgress::default());
+        let outlet = Arc::new(Mutex::new(Some(report_in)));
+        let mut running = lock(&self.0);
+        running.retain(|outlet| outlet.strong_count() > 0);
+        running.push(Arc::downgrade(&outlet));
+        (Reporter { outlet, progress: progress_in }, Verification { report: Some(report), progress })
+    }
+
+    /// Ends all waits for reports at once, although the verifications may still wait for a disk.
+    pub(crate) fn end_all(&self) {
+        let running = std::mem::take(&mut *lock(&self.0));
+        for outlet in running.iter().filter_map(Weak::upgrade) {
+            let sender = lock(&outlet).take();
+            drop(sender);
+        }
+    }
 }
 
 impl Verification {

@@ -122,6 +122,16 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the open files of one download",
     },
     Allowed {
+        file: "crates/data-manager/src/tasks/ending.rs",
+        kinds: &[Locks],
+        reason: "the end of the work, for which any number of clones wait",
+    },
+    Allowed {
+        file: "crates/data-manager/src/verify.rs",
+        kinds: &[Locks],
+        reason: "the running verifications, whose waits end when the hold is closed",
+    },
+    Allowed {
         file: "crates/data-manager/src/tasks.rs",
         kinds: &[Locks, Spawns, Clocks],
         reason: "the pool itself: its tasks, the time of the next try, and a limit that changes while they run",

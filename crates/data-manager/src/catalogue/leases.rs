@@ -246,14 +246,25 @@ impl Leases {
         None
     }
 
-    /// Ends all waits with an error, because the hold is closed and no more files are written.
-    pub(crate) fn close(&self) {
+    /// Ends all waits with an error, because the hold is closed. A lease that was just being taken must not
+    /// exist after an error, so its files are removed again.
+    pub(crate) fn close(&mut self) {
         for held in self.known.values() {
             if let Phase::Writing { pending, .. } | Phase::Ending(pending) = &held.phase {
                 let closed = (ErrorKind::Closed, "the hold was closed meanwhile".to_string());
                 drop(pending.outcome.set(Err(closed)));
             }
+            if let Phase::Writing { is_new: true, .. } = held.phase {
+                let removal =
+                    |dir: &u16| LeaseWork { name: Arc::clone(&held.record.name), dir: *dir, bytes: None };
+                self.work.extend(held.dirs.iter().map(removal));
+            }
         }
+    }
+
+    /// Returns the files that are still to be written or removed, in order.
+    pub(crate) fn take_work(&mut self) -> impl Iterator<Item = LeaseWork> {
+        self.work.drain(..)
     }
 
     // ---- parts ----

@@ -85,6 +85,24 @@ impl State {
         self.intents.drain(..).collect()
     }
 
+    /// Returns what must still be done when the hold is closed, because the next start would not know of it:
+    /// the changes of leases, and the removal of staged parts whose chunks were deleted.
+    pub(crate) fn last_actions(&mut self) -> Vec<Action> {
+        let mut actions: Vec<Action> = self.leases.take_work().map(Action::Lease).collect();
+        for id in sorted(self.removals.iter().copied()) {
+            let task = self.next_task();
+            if let Some(Entry {
+                actual: actual @ Actual::Nothing, wanted: None, staged: Some(staged), ..
+            }) = self.entries.get_mut(&id)
+            {
+                *actual = Actual::Removing { task, why: None };
+                self.removing += 1;
+                actions.push(Action::Discard { task, id, dir: staged.dir });
+            }
+        }
+        actions
+    }
+
     fn next_removal(&mut self, now: Duration) -> Option<Action> {
         self.drop_old_leftovers(now);
         while self.removals_later.first().is_some_and(|(at, _)| *at <= now)

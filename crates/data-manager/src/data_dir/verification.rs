@@ -72,6 +72,5 @@ pub(crate) async fn verify(
     let unhealed = unhealed.map(|id| (id, "found damaged before, and not healed since".to_string()));
     let mut told: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
     found.damaged.extend(noted.chain(unhealed).filter(|(id, _)| told.insert(*id)));
-    // The caller may no longer wait.
-    drop(reporter.report.send(found));
+    reporter.finish(found);
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::catalogue::DataCatalogue;
 use crate::catalogue::chunk_ref::ChunkRef;
 use crate::catalogue::snapshot::RangeView;
+use crate::catalogue::{DataCatalogue, closed};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
 use crate::data_manager::DataManagerImpl;
 use crate::error::{Error, ErrorKind, Result};
@@ -15,12 +15,13 @@ impl DataManagerImpl {
     ///
     /// # Errors
     /// Returns `Source` as soon as a chunk that should fill a gap has failed and is not retried
-    /// automatically, for instance because its address is not allowed.
+    /// automatically, for instance because its address is not allowed. Returns `Io` as soon as no data
+    /// directory takes writes any more after failed syncs, and `Closed` if the hold is closed.
     ///
     /// Returns `TimedOut` with the missing blocks and, if known, the reason. The downloads continue.
     pub fn wait_ready(&self, dataset_id: DatasetId, range: BlockRange, time: Duration) -> Result<RangeView> {
         let look = look_for_range(dataset_id, range.clone());
-        self.inner.catalogue.wait_for(time, look).unwrap_or_else(|| {
+        self.wait_for(time, look).unwrap_or_else(|| {
             let gaps = self.find_range(dataset_id, range).gaps;
             let shown: Vec<String> = gaps.iter().map(|gap| format!("{}..{}", gap.start, gap.end)).collect();
             let message = format!(
@@ -38,24 +39,29 @@ impl DataManagerImpl {
     ///
     /// ```no_run
     /// # async fn wait(hold: data_manager::Hold) -> Result<(), Box<dyn std::error::Error>> {
-    /// let dataset = data_manager::dataset_id("eth"); let view =
-    /// tokio::time::timeout(std::time::Duration::from_secs(60), hold.ready(dataset, 0..100)).await??;
+    /// let dataset = data_manager::dataset_id("eth");
+    /// let view = tokio::time::timeout(std::time::Duration::from_secs(60), hold.ready(dataset, 0..100)).await??;
     /// println!("{} chunks", view.chunks.len());
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// Returns `Source` as [`DataManagerImpl::wait_ready`] does, and `Closed` if the hold is closed in the
-    /// meantime.
+    /// Returns `Source`, `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub async fn ready(&self, dataset_id: DatasetId, range: BlockRange) -> Result<RangeView> {
         self.found_in_task(look_for_range(dataset_id, range)).await
     }
 
-    async fn found_in_task<R>(&self, mut look: impl FnMut(&DataCatalogue) -> Option<Result<R>>) -> Result<R> {
-        let look =
-            |catalogue: &DataCatalogue| look(catalogue).or_else(|| Some(Err(self.check_open().err()?)));
-        self.inner.catalogue.found_in_task(look).await
+    fn wait_for<R>(
+        &self,
+        time: Duration,
+        look: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
+    ) -> Option<Result<R>> {
+        self.inner.catalogue.wait_for(time, while_open(look))
+    }
+
+    async fn found_in_task<R>(&self, look: impl FnMut(&DataCatalogue) -> Option<Result<R>>) -> Result<R> {
+        self.inner.catalogue.found_in_task(while_open(look)).await
     }
 
     /// Describes the chunks that should fill these gaps, as the end of an error message.
@@ -80,8 +86,9 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Source` as soon as the chunk is not retried automatically, for instance because its address
     /// is not allowed. Returns `TimedOut` with the last failure, if there was one; the download continues.
+    /// Returns `Io` and `Closed` as [`DataManagerImpl::wait_ready`] does.
     pub fn wait_chunk(&self, chunk_id: ChunkId, time: Duration) -> Result<ChunkRef> {
-        self.inner.catalogue.wait_for(time, look_for_chunk(chunk_id)).unwrap_or_else(|| {
+        self.wait_for(time, look_for_chunk(chunk_id)).unwrap_or_else(|| {
             let last = self.status(chunk_id).and_then(|status| status.last_error);
             let last = last.map_or(String::new(), |error| format!("; its last failure: {error}"));
             let message = format!(
@@ -97,8 +104,7 @@ impl DataManagerImpl {
     /// future.
     ///
     /// # Errors
-    /// Returns `Source` as [`DataManagerImpl::wait_chunk`] does, and `Closed` if the hold is closed in the
-    /// meantime.
+    /// Returns `Source`, `Io` and `Closed` as [`DataManagerImpl::wait_chunk`] does.
     pub async fn chunk_ready(&self, chunk_id: ChunkId) -> Result<ChunkRef> {
         self.found_in_task(look_for_chunk(chunk_id)).await
     }
@@ -109,9 +115,9 @@ impl DataManagerImpl {
     /// # Errors
     /// Returns `Io` as soon as a deletion waits for a data directory that accepts no more writes after a
     /// failed sync: the chunk may be back after the next start. Returns `TimedOut` with the pins or leases
-    /// that hold the chunk, if there are any.
+    /// that hold the chunk, if there are any, and `Closed` if the hold is closed.
     pub fn wait_gone(&self, chunk_id: ChunkId, time: Duration) -> Result<()> {
-        let gone = self.inner.catalogue.wait_for(time, |catalogue| look_for_end(catalogue, &chunk_id));
+        let gone = self.wait_for(time, |catalogue| look_for_end(catalogue, &chunk_id));
         gone.unwrap_or_else(|| Err(self.still_here(&chunk_id, time)))
     }
 
@@ -119,7 +125,7 @@ impl DataManagerImpl {
     /// future.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::wait_gone`], and `Closed` if the hold is closed in the meantime.
+    /// As [`DataManagerImpl::wait_gone`].
     pub async fn gone(&self, chunk_id: ChunkId) -> Result<()> {
         self.found_in_task(|catalogue| look_for_end(catalogue, &chunk_id)).await
     }
@@ -141,15 +147,35 @@ impl DataManagerImpl {
     /// finds chunks that were put there since the last run and that the index does not know. Blocks the
     /// thread.
     ///
-    /// Returns whether the scan is complete. Short-lived programs call this before they report that something
+    /// Returns whether the scan is complete, and `false` if the hold is closed. Short-lived programs call this before they report that something
     /// is missing.
     pub fn wait_looked(&self, time: Duration) -> bool {
         let is_through = |catalogue: &DataCatalogue| {
             let settled_dirs = catalogue.read(|state| state.settled_dirs);
-            (settled_dirs >= self.inner.data_dirs.len()).then_some(())
+            (settled_dirs >= self.inner.data_dirs.len()).then_some(Ok(()))
         };
-        self.inner.catalogue.wait_for(time, is_through).is_some()
+        matches!(self.wait_for(time, is_through), Some(Ok(())))
     }
+}
+
+/// Returns a check that fails in a closed hold, and is `look` otherwise.
+fn while_open<R>(
+    mut look: impl FnMut(&DataCatalogue) -> Option<Result<R>>,
+) -> impl FnMut(&DataCatalogue) -> Option<Result<R>> {
+    move |catalogue| if catalogue.is_closed() { Some(Err(closed())) } else { look(catalogue) }
+}
+
+/// Returns an error if no chunk can arrive any more, because a sync has failed in every data directory.
+fn unwritable(catalogue: &DataCatalogue) -> Option<Error> {
+    let dirs =
+        catalogue.read(|state| state.disks.writable().next().is_none().then(|| state.disks.statuses()))?;
+    let failed = dirs.into_iter().next()?;
+    let message = format!(
+        "no chunk can arrive, because the data directory {} takes no more writes: {}; close the hold, and open it again",
+        failed.path.display(),
+        failed.paused.unwrap_or_default()
+    );
+    Some(Error::new(ErrorKind::Io, message))
 }
 
 /// Returns a check that looks for all blocks of a range, or for a reason why they will not come.
@@ -159,11 +185,15 @@ fn look_for_range(
 ) -> impl FnMut(&DataCatalogue) -> Option<Result<RangeView>> {
     let mut given_up_seen = 0;
     move |catalogue| {
-        // This is read before the view, so that a chunk that arrives in between fills its gap.
+        // These are read before the view, so that a chunk that arrives in between fills its gap.
         let given_up_now = catalogue.read(|state| state.given_up);
+        let unwritable = unwritable(catalogue);
         let view = catalogue.visible.find_range(&dataset_id, range.clone());
         if view.is_complete() {
             return Some(Ok(view));
+        }
+        if let Some(error) = unwritable {
+            return Some(Err(error));
         }
         // There may be a million chunks to check, so this is done only after another chunk has failed for
         // good.
@@ -190,7 +220,8 @@ fn look_for_range(
 /// Returns a check that looks for a chunk, or for a reason why it will not come.
 fn look_for_chunk(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Result<ChunkRef>> {
     move |catalogue| {
-        catalogue.get(&chunk_id).map(Ok).or_else(|| {
+        let unwritable = unwritable(catalogue);
+        catalogue.get(&chunk_id).map(Ok).or(unwritable.map(Err)).or_else(|| {
             let status = catalogue.status(&chunk_id).filter(is_given_up)?;
             Some(Err(given_up_error(&status)))
         })

@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "tests look at files as an outsider would")]
 
 mod calls;
+mod closing;
 mod faults_foreign;
 mod faults_hold;
 mod faults_matrix;

@@ -1,0 +1,88 @@
+//! Calls that close the hold, and the checks whether it is still open.
+
+use crate::catalogue::closed;
+use crate::data_dir::Access;
+use crate::data_manager::{DataManagerImpl, Inner};
+use crate::error::{Error, ErrorKind, Result};
+
+impl DataManagerImpl {
+    /// Closes the hold for all its clones. Stops downloads so that the next start can continue them, finishes
+    /// chunks that are being published, and releases the data directories, which can then be opened again.
+    ///
+    /// Blocks until this is done, for ten seconds at most. If a disk takes longer, the work ends in the
+    /// background, and the directories stay locked until then. In async code use
+    /// [`DataManagerImpl::close_in_task`]. A hold on a single-threaded [`Parts::runtime`](super::Parts::runtime)
+    /// needs that, because its work cannot end while the thread waits: there this call does not wait.
+    ///
+    /// From the first moment on, calls that wait, change something or pin a chunk return `Closed`, `None` or
+    /// `false`, and watchers end after the events that they have not read yet. Lists and reports, such as
+    /// [`DataManagerImpl::statuses`], show the state in which the hold has ended.
+    ///
+    /// Pins of ready chunks stay valid. Deleted chunks are different: pins keep their files only while this
+    /// hold is open. The next hold, in this process or another, does not know the pins, and removes deleted
+    /// chunks even if they are still pinned.
+    pub fn close(&self) {
+        self.inner.refuse_calls();
+        self.inner.tasks.close();
+    }
+
+    /// Like [`DataManagerImpl::close`], but async. It works with the hold's own threads and with any
+    /// [`Parts::runtime`](super::Parts::runtime). If the future is dropped after its first poll, the hold
+    /// closes in the background.
+    ///
+    /// After a failed sync, a data directory takes no more writes. This is how a program goes on:
+    ///
+    /// ```no_run
+    /// use data_manager::event::Event;
+    /// use data_manager::{Hold, Options};
+    ///
+    /// # async fn run(hold: Hold, options: Options) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut watch = hold.watch();
+    /// while let Some(event) = watch.next().await {
+    ///     if let Event::Paused { until_restart: true, .. } = event {
+    ///         hold.close_in_task().await;
+    ///     }
+    /// }
+    /// let hold = tokio::task::spawn_blocking(|| Hold::open(options)).await??;
+    /// // The new hold must be told again which chunks are wanted.
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn close_in_task(&self) {
+        self.inner.refuse_calls();
+        self.inner.tasks.close_in_task().await;
+    }
+
+    /// Returns whether this hold, or a clone of it, was closed.
+    pub fn is_closed(&self) -> bool {
+        self.inner.catalogue.is_closed()
+    }
+
+    pub(super) fn check_owned(&self) -> Result<()> {
+        self.check_open()?;
+        if self.inner.access == Access::Look {
+            let message = "the hold was opened to look at what is there, and changes nothing";
+            return Err(Error::new(ErrorKind::Closed, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_open(&self) -> Result<()> {
+        if self.is_closed() { Err(closed()) } else { Ok(()) }
+    }
+}
+
+impl Inner {
+    /// Ends all waits. This comes before the loop is stopped, so that the loop still records every change
+    /// that a caller was promised.
+    fn refuse_calls(&self) {
+        self.catalogue.close();
+        self.verifications.end_all();
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.refuse_calls();
+    }
+}
