@@ -79,6 +79,17 @@ pub trait DataSource: Send + Sync + fmt::Debug {
     /// Returns a [`SourceError`]. Its kind says whether a retry can help.
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, SourceError>>;
 
+    /// Like [`DataSource::fetch`], but a body with a content encoding is returned as it was sent, and is not
+    /// refused. An object may be stored like that. The caller must find out whether these are the bytes that
+    /// it wants; the hold does so by the digest or the size in the descriptor.
+    ///
+    /// # Errors
+    /// As [`DataSource::fetch`], which the default implementation calls.
+    fn fetch_as_sent(&self, request: FetchRequest) -> BoxFuture<'_, Result<Sent, SourceError>> {
+        let response = self.fetch(request);
+        Box::pin(async move { response.await.map(Sent::plain) })
+    }
+
     /// Lists all objects below a URL that ends in `/`, recursively and in any order.
     ///
     /// # Errors
@@ -147,6 +158,34 @@ impl fmt::Debug for FetchResponse {
             .field("length", &self.length)
             .field("validator", &self.validator)
             .finish_non_exhaustive()
+    }
+}
+
+/// A response whose body may have a content encoding.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Sent {
+    /// The response. If it is encoded, it has a [`FetchResponse::length`] only if the source has declared
+    /// how many encoded bytes it sends.
+    pub response: FetchResponse,
+    /// The name of the encoding, such as `gzip`.
+    pub encoding: Option<String>,
+}
+
+impl Sent {
+    /// Returns a response without an encoding.
+    pub fn plain(response: FetchResponse) -> Sent {
+        Sent { response, encoding: None }
+    }
+
+    /// Returns the response if it has no encoding. Otherwise lengths and ranges might be those of other bytes.
+    pub(crate) fn into_plain(self, url: &Url) -> Result<FetchResponse, SourceError> {
+        let Some(encoding) = self.encoding else { return Ok(self.response) };
+        Err(SourceError::permanent(format!(
+            "{}: the source sends Content-Encoding {encoding:?} though identity was asked for; if the object is \
+             stored like that, put the digest of its stored bytes into the descriptor",
+            redacted(url)
+        )))
     }
 }
 

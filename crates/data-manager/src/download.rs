@@ -166,7 +166,10 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
         job.staging.cut(file.number, total)?;
     }
     let damaged = |what: &str, found: String, wanted: String| {
-        let why = format!("its {what} digest is {found}, and the descriptor says {wanted}");
+        let encoding = file.plan(|plan| plan.encoding.clone());
+        let sent =
+            encoding.map_or(String::new(), |name| format!("; it was sent with Content-Encoding {name:?}"));
+        let why = format!("its {what} digest is {found}, and the descriptor says {wanted}{sent}");
         Err(file.error(DownloadErrorKind::Damaged, why))
     };
     if let Some(wanted) = spec.sum {

@@ -1,6 +1,7 @@
 //! The response of a correct server, with ranges, conditions and entity tags. The faults are added by
 //! `damage`.
 
+use std::fmt::Display;
 use std::ops::Range;
 
 use crate::content::Content;
@@ -38,7 +39,7 @@ pub(crate) fn answer(request: &Request, file: &File, range: Asked) -> Answer {
     }
 }
 
-pub(crate) fn part(file: &File, range: Range<u64>, total: u64) -> Answer {
+pub(crate) fn part(file: &File, range: Range<u64>, total: impl Display) -> Answer {
     let value = format!("bytes {}-{}/{total}", range.start, range.end.saturating_sub(1));
     of_file(206, file, range).with("Content-Range", &value)
 }

@@ -96,7 +96,15 @@ fn headed(answer: Answer, file: &File, fault: &Fault) -> Answer {
             part(file, range.start..cut(&range, *bytes_max), file.len)
         }
         Fault::WrongTotal if answer.status == 206 => part(file, range, file.len + 1),
-        Fault::GzipEncoding => answer.with("Content-Encoding", "gzip"),
+        Fault::WideRange { block_bytes } => {
+            let block = (*block_bytes).max(1);
+            let end = range.end.checked_next_multiple_of(block).unwrap_or(u64::MAX).min(file.len);
+            part(file, range.start - range.start % block..end, file.len)
+        }
+        Fault::OpenRange if answer.status == 206 => part(file, range.start..file.len, file.len),
+        Fault::UnknownTotal if answer.status == 206 => part(file, range, "*"),
+        Fault::PartAsOk => Answer { status: 200, ..answer },
+        Fault::GzipEncoding | Fault::StoredEncoding => answer.with("Content-Encoding", "gzip"),
         _ => answer,
     }
 }

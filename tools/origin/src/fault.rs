@@ -71,6 +71,20 @@ pub enum Fault {
     },
     /// 206 with another total size in `Content-Range`. Only affects requests for ranges.
     WrongTotal,
+    /// 206 with more than the range: it is widened to whole blocks, as a cache keeps them. If a block is as long
+    /// as the file, this is the whole file. Also affects requests without a range.
+    WideRange {
+        /// The length of a block.
+        block_bytes: u64,
+    },
+    /// 206 with everything from the beginning of the range to the end of the file.
+    OpenRange,
+    /// 206 with `*` as the total size in `Content-Range`. Only affects requests for ranges.
+    UnknownTotal,
+    /// The right part with its `Content-Range`, but with the status 200.
+    PartAsOk,
+    /// `Content-Encoding: gzip` with the bytes of the file, as for an object that was stored with this header.
+    StoredEncoding,
     /// Each response has another `ETag`, so that `If-Range` and `If-Match` never match.
     ETagEachTime,
     /// The `ETag` is weak; by the standard `If-Range` and `If-Match` then never match.

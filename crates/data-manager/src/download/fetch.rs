@@ -2,6 +2,7 @@
 //! continues it. If a request is silent, a second one is sent for the same bytes.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,9 @@ use futures_util::StreamExt;
 use tokio::time::{sleep, timeout};
 use url::Url;
 
-use crate::data_source::{Body, FetchRequest, FetchResponse, SourceErrorKind, redacted};
+use crate::data_source::{
+    Body, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind, redacted,
+};
 use crate::digest::SEGMENT_BYTES;
 use crate::download::job::{Active, Doing, Job, StagedFile};
 use crate::download::range_writer::RangeWriter;
@@ -139,6 +142,31 @@ async fn enter(job: &Job, source: &str, bytes: u64) -> Result<RequestPermit> {
     }
 }
 
+/// Sends a request. An encoded body is taken as it is sent, if the descriptor can show that these bytes are the
+/// file: by a digest, or by a size that the source confirms for the encoded bytes.
+async fn fetch(
+    source: &dyn DataSource,
+    file: &StagedFile,
+    request: FetchRequest,
+) -> std::result::Result<FetchResponse, SourceError> {
+    let url = request.url.clone();
+    let sent = source.fetch_as_sent(request).await?;
+    let FetchResponse { total, length, .. } = sent.response;
+    let is_size = file.spec.size.zip(total).map(|(size, total)| size == total);
+    let can_be_checked = if file.spec.has_digest() {
+        is_size != Some(false)
+    } else {
+        is_size == Some(true) && length.is_some()
+    };
+    match sent.encoding {
+        Some(encoding) if can_be_checked => {
+            file.plan(|plan| plan.encoding = Some(encoding));
+            Ok(sent.response)
+        }
+        _ => sent.into_plain(&url),
+    }
+}
+
 /// An open request, with its permit.
 struct Asked<'a> {
     job: &'a Job,
@@ -155,7 +183,7 @@ impl Asked<'_> {
         let (job, patience) = (self.job, self.patience);
         let started = job.shared.clock.monotonic();
         let source = job.shared.sources.get(&request.url)?;
-        let mut first = source.fetch(request.clone());
+        let mut first = pin!(fetch(&*source, file, request.clone()));
         let answer = if let Ok(answer) = timeout(patience.overdue, &mut first).await {
             answer
         } else {
@@ -346,7 +374,7 @@ async fn send_hedge(job: &Job, file: &StagedFile, silent: &FetchRequest) -> Opti
     let request = FetchRequest { url: url.clone(), ..silent.clone() };
     let answer = tokio::select! {
         biased;
-        answer = source.fetch(request) => answer,
+        answer = fetch(&*source, file, request) => answer,
         () = permit.give_way() => return None,
     };
     let failed = |error: &DownloadError| permit.failed(error, job.order.attempts == 0, random(job));

@@ -16,6 +16,8 @@ pub(crate) struct FilePlan {
     pub(crate) total: Option<u64>,
     /// The version of the object that the parts belong to.
     pub(crate) validator: Option<Validator>,
+    /// The content encoding that a response had. It may explain a wrong digest.
+    pub(crate) encoding: Option<String>,
     /// Segments that are written and hashed.
     done: BTreeMap<u64, Sum>,
     /// Ranges that are being downloaded, as the end of each run by its start. A run of unknown length ends at
@@ -175,6 +177,7 @@ impl FilePlan {
     pub(crate) fn start_over(&mut self, total: Option<u64>) {
         self.total = total;
         self.validator = None;
+        self.encoding = None;
         self.is_noted = false;
         self.done.clear();
         self.release_all();

@@ -11,7 +11,7 @@ use reqwest::header::{
 };
 use url::Url;
 
-use crate::data_source::{FetchRequest, FetchResponse, SourceError, SourceErrorKind, Validator};
+use crate::data_source::{FetchRequest, FetchResponse, Sent, SourceError, SourceErrorKind, Validator};
 use crate::sources::failure::SourceResult;
 use crate::text::parse_digits;
 
@@ -24,15 +24,26 @@ const ETAG_BYTES_MAX: usize = 512;
 /// countless requests.
 const PART_BYTES_MIN: u64 = 64 << 10;
 
-/// Checks a response, which must have the requested range, a part of it, or the whole object. Returns it with
-/// an empty body. `now` is the wall clock, which is used for a `Retry-After` date if the server sends no
-/// `Date`.
+/// A source may begin before the requested range, as caches do that keep whole blocks. Up to this many bytes
+/// are read and dropped. Beyond that, the caller learns where the response begins, and asks for the whole object.
+const LEAD_BYTES_MAX: u64 = 16 << 20;
+
+/// A response that has passed the checks.
+pub(super) struct Accepted {
+    /// The response, with an empty body.
+    pub(super) sent: Sent,
+    /// How many bytes of the body come before the response's offset.
+    pub(super) lead_bytes: u64,
+}
+
+/// Checks a response, which must have the beginning of the requested range, or the whole object. `now` is the
+/// wall clock, which is used for a `Retry-After` date if the server sends no `Date`.
 pub(super) fn judge(
     request: &FetchRequest,
     status: StatusCode,
     headers: &HeaderMap,
     now: SystemTime,
-) -> SourceResult<FetchResponse> {
+) -> SourceResult<Accepted> {
     match status {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => {}
         // A condition has failed, although the request had none.
@@ -41,21 +52,26 @@ pub(super) fn judge(
         }
         _ => return Err(failure_of_status(status, headers, now)),
     }
-    check_encoding(headers)?;
-    let validator = strong_validator(headers);
-    let length = headers.get(CONTENT_LENGTH).and_then(|value| parse_digits(value.to_str().ok()?.trim()));
-    let (offset, length, total) = match (status, &request.range) {
-        (StatusCode::PARTIAL_CONTENT, Some(range)) => {
-            let (sent, total) = part(range, length, headers)?;
+    let (encoding, validator) = (encoding(headers), strong_validator(headers));
+    let declared = headers.get(CONTENT_LENGTH).and_then(|value| parse_digits(value.to_str().ok()?.trim()));
+    let (mut offset, mut lead_bytes) = (0, 0);
+    let (length, total) = match (extent(status, declared, headers)?, &request.range) {
+        (Extent::Whole { length, total }, _) => (length, total),
+        (Extent::Part(sent, total), Some(range)) => {
+            check_part(range, &sent, total)?;
             check_version(request.validator.as_ref(), validator.as_ref())?;
-            (sent.start, Some(sent.end - sent.start), total)
+            lead_bytes = Some(range.start - sent.start).filter(|lead| *lead <= LEAD_BYTES_MAX).unwrap_or(0);
+            offset = sent.start + lead_bytes;
+            (Some(sent.end - offset), total)
         }
-        (StatusCode::PARTIAL_CONTENT, None) => {
+        (Extent::Part(..), None) => {
             return Err(SourceError::transient("a part (206) was sent where the whole was asked for"));
         }
-        _ => (0, length, length),
     };
-    Ok(FetchResponse { offset, total, length, validator, body: Box::pin(stream::empty()) })
+    // A server that encodes while it sends gives the range of the bytes before that.
+    let length = length.filter(|_| encoding.is_none() || declared.is_some());
+    let response = FetchResponse { offset, total, length, validator, body: Box::pin(stream::empty()) };
+    Ok(Accepted { sent: Sent { response, encoding }, lead_bytes })
 }
 
 /// Checks the version of a part, because only parts of the same version are ever joined.
@@ -77,38 +93,60 @@ fn check_version(wanted: Option<&Validator>, found: Option<&Validator>) -> Sourc
 /// Which part of an object was sent, and the length of the object, if it is known.
 type Part = (Range<u64>, Option<u64>);
 
-/// Returns the part that was sent, if it is in `range`.
-fn part(range: &Range<u64>, length: Option<u64>, headers: &HeaderMap) -> SourceResult<Part> {
+/// How much of an object a response has.
+enum Extent {
+    Whole { length: Option<u64>, total: Option<u64> },
+    Part(Range<u64>, Option<u64>),
+}
+
+/// Returns how much of an object a response has. The headers count more than the status: some servers send a
+/// whole object with 206, and some a part with 200.
+fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> SourceResult<Extent> {
     let text = headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let Some((sent, total)) = content_range(text) else {
-        return Err(SourceError::transient(format!("a part (206) with Content-Range {text:?}")));
+    let is_partial = status == StatusCode::PARTIAL_CONTENT;
+    let Some((sent, total)) = content_range(text, declared) else {
+        if is_partial {
+            return Err(SourceError::transient(format!("a part (206) with Content-Range {text:?}")));
+        }
+        return Ok(Extent::Whole { length: declared, total: declared });
     };
+    let is_as_declared = declared.map(|length| length == sent.end - sent.start);
+    match (is_partial, is_as_declared) {
+        (true, Some(false)) => {
+            Err(SourceError::transient(format!("Content-Range {text:?} with another Content-Length")))
+        }
+        // Nothing confirms the range. If the body is only a part after all, it ends before the total.
+        (false, Some(false) | None) => Ok(Extent::Whole { length: declared, total: total.or(declared) }),
+        _ if sent.start == 0 && Some(sent.end) == total => Ok(Extent::Whole { length: total, total }),
+        _ => Ok(Extent::Part(sent, total)),
+    }
+}
+
+/// Checks that a part has the beginning of `range`, and enough after it. It may have more on either side.
+fn check_part(range: &Range<u64>, sent: &Range<u64>, total: Option<u64>) -> SourceResult<()> {
     let wanted_end = total.map_or(range.end, |total| total.min(range.end));
-    let is_enough = sent.end == wanted_end || total.is_none() || sent.end - sent.start >= PART_BYTES_MIN;
-    if sent.start != range.start || sent.end > wanted_end || !is_enough {
-        return Err(SourceError::transient(format!(
-            "bytes {}..{} were asked for, Content-Range {text:?} sent",
-            range.start, range.end
-        )));
+    let is_enough = || sent.end >= wanted_end || total.is_none() || sent.end - range.start >= PART_BYTES_MIN;
+    if sent.contains(&range.start) && is_enough() {
+        return Ok(());
     }
-    if length.is_some_and(|length| length != sent.end - sent.start) {
-        return Err(SourceError::transient(format!("Content-Range {text:?} with another Content-Length")));
-    }
-    Ok((sent, total))
+    Err(SourceError::transient(format!("bytes {range:?} were asked for, and Content-Range says {sent:?}")))
 }
 
 /// Parses `bytes FIRST-LAST/TOTAL`. Returns a half-open range that is not empty, and the total, or `None` for
 /// `*`. The range ends within the total.
-fn content_range(text: &str) -> Option<Part> {
-    let (unit, rest) = text.trim().split_once(' ')?;
+///
+/// Some servers repeat the request: they write `bytes=`, or a last byte after the end of the object. The latter
+/// is accepted if the `declared` length is that of the rest of the object.
+fn content_range(text: &str, declared: Option<u64>) -> Option<Part> {
+    let (unit, rest) = text.trim().split_once([' ', '='])?;
     let (range, total) = rest.trim().split_once('/')?;
     let (first, last) = range.split_once('-')?;
-    let sent = parse_digits(first)?..parse_digits(last)?.checked_add(1)?;
+    let mut sent = parse_digits(first)?..parse_digits(last)?.checked_add(1)?;
     let total = if total == "*" { None } else { Some(parse_digits(total)?) };
-    let is_sound = unit.eq_ignore_ascii_case("bytes")
-        && sent.start < sent.end
-        && total.is_none_or(|total| sent.end <= total);
-    is_sound.then_some((sent, total))
+    if let Some(total) = total.filter(|total| sent.end > *total) {
+        sent.end = declared?.checked_add(sent.start).filter(|end| *end == total)?;
+    }
+    (unit.eq_ignore_ascii_case("bytes") && sent.start < sent.end).then_some((sent, total))
 }
 
 /// Returns the error for a response that has neither the object nor a part of it.
@@ -133,24 +171,17 @@ pub(super) fn failure_of_status(status: StatusCode, headers: &HeaderMap, now: Sy
     SourceError { retry_after, ..SourceError::new(kind, format!("the source answered {status}")) }
 }
 
-/// Returns an error for an encoded body. Lengths, ranges and digests would be those of other bytes, and a
-/// small response could expand to a huge one.
-fn check_encoding(headers: &HeaderMap) -> SourceResult<()> {
-    let names = headers.get_all(CONTENT_ENCODING).iter();
-    for name in names.flat_map(|value| value.as_bytes().split(|&byte| byte == b',')) {
-        let name = name.trim_ascii();
-        // `aws-chunked` is the encoding of the upload. Some stores repeat it, but send plain bytes.
-        let is_plain = [b"".as_slice(), b"identity", b"aws-chunked"]
-            .iter()
-            .any(|plain| name.eq_ignore_ascii_case(plain));
-        if !is_plain {
-            return Err(SourceError::permanent(format!(
-                "the source sends Content-Encoding {:?} though identity was asked for",
-                String::from_utf8_lossy(name)
-            )));
-        }
-    }
-    Ok(())
+/// Returns the name of the body's encoding, if it has one. A body is never decoded: lengths, ranges and digests
+/// would be those of other bytes, and a small response could expand to a huge one.
+fn encoding(headers: &HeaderMap) -> Option<String> {
+    // `aws-chunked` is the encoding of the upload. Some stores repeat it, but send plain bytes.
+    let is_plain = |name: &[u8]| {
+        [b"".as_slice(), b"identity", b"aws-chunked"].iter().any(|plain| name.eq_ignore_ascii_case(plain))
+    };
+    let values = headers.get_all(CONTENT_ENCODING).iter();
+    let names = values.flat_map(|value| value.as_bytes().split(|&byte| byte == b','));
+    let name = names.map(<[u8]>::trim_ascii).find(|name| !is_plain(name))?;
+    Some(String::from_utf8_lossy(name).into_owned())
 }
 
 /// Returns whether a response is declared as an HTML page, although none was requested. A URL that ends in

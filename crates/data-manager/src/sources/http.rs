@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future, stream};
 use host::Clock;
 use reqwest::header::{
     ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue, IF_MATCH, IF_RANGE, LOCATION, RANGE,
@@ -13,9 +13,10 @@ use reqwest::header::{
 use reqwest::{Response, StatusCode};
 use url::Url;
 
-use crate::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError};
+use crate::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError};
 use crate::error::Result;
 use crate::options::{Network, Options};
+use crate::sources::answer::Accepted;
 use crate::sources::client::{self, Connector, Versions};
 use crate::sources::failure::{SourceResult, about};
 use crate::sources::{address, answer, listing};
@@ -56,7 +57,7 @@ impl HttpSource {
         })
     }
 
-    async fn get(&self, request: FetchRequest) -> SourceResult<FetchResponse> {
+    async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
         let mut url = request.url.clone();
         let get = async {
             let (accepted, response) = self.ask(&request, &mut url).await?;
@@ -66,7 +67,7 @@ impl HttpSource {
     }
 
     /// Sends a request, and checks the response. `url` becomes the one that the response comes from.
-    async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(FetchResponse, Response)> {
+    async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
         let length = request.range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start));
         let response = self.follow(length >= BULK_BYTES_MIN, url, conditions(request)?).await?;
         let accepted = answer::judge(request, response.status(), response.headers(), self.clock.wall())?;
@@ -115,7 +116,12 @@ impl HttpSource {
     async fn page(&self, mut url: Url) -> SourceResult<Bytes> {
         let request = FetchRequest { url: url.clone(), range: None, validator: None };
         let read = async {
-            let (_, response) = self.ask(&request, &mut url).await?;
+            let (accepted, response) = self.ask(&request, &mut url).await?;
+            if let Some(encoding) = accepted.sent.encoding {
+                let what =
+                    format!("the source sends Content-Encoding {encoding:?} though identity was asked for");
+                return Err(SourceError::permanent(what));
+            }
             check_listing(&request.url, &url, response.headers())?;
             read_bounded(response, LISTING_PAGE_BYTES_MAX).await
         };
@@ -134,6 +140,11 @@ impl fmt::Debug for HttpSource {
 
 impl DataSource for HttpSource {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, SourceResult<FetchResponse>> {
+        let url = request.url.clone();
+        Box::pin(async move { self.get(request).await?.into_plain(&url) })
+    }
+
+    fn fetch_as_sent(&self, request: FetchRequest) -> BoxFuture<'_, SourceResult<Sent>> {
         Box::pin(self.get(request))
     }
 
@@ -207,16 +218,22 @@ fn check_listing(asked: &Url, answered: &Url, headers: &HeaderMap) -> SourceResu
 pub(super) async fn opened(
     asked: &Url,
     url: &Url,
-    accepted: FetchResponse,
+    Accepted { mut sent, lead_bytes }: Accepted,
     response: Response,
-) -> SourceResult<FetchResponse> {
-    let may_be_page = accepted.offset == 0 && answer::is_odd_page(asked, response.headers());
+) -> SourceResult<Sent> {
+    let may_be_page = sent.response.offset == 0 && answer::is_odd_page(asked, response.headers());
     let mut pieces = response.bytes_stream().map_err(client::failure);
     let first = if may_be_page { pieces.try_next().await? } else { None };
     first.as_deref().map_or(Ok(()), answer::check_beginning)?;
     let url = url.clone();
+    let mut lead = usize::try_from(lead_bytes).unwrap_or(usize::MAX);
+    let pieces = pieces.try_filter_map(move |mut piece| {
+        lead -= piece.split_to(lead.min(piece.len())).len();
+        future::ok((!piece.is_empty()).then_some(piece))
+    });
     let body = stream::iter(first.map(Ok)).chain(pieces).map_err(move |error| about(&url, error));
-    Ok(FetchResponse { body: Box::pin(body), ..accepted })
+    sent.response.body = Box::pin(body);
+    Ok(sent)
 }
 
 /// Reads a whole body that is expected to be small.

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use url::Url;
 
 use crate::data_source::{
-    BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind,
+    BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError, SourceErrorKind,
 };
 use crate::error::Result;
 use crate::options::Options;
@@ -87,7 +87,7 @@ impl ObjectSource {
         Ok(ObjectSource { trust: Arc::new(trust), clock, settings, stores: Arc::default() })
     }
 
-    async fn get(&self, request: FetchRequest) -> SourceResult<FetchResponse> {
+    async fn get(&self, request: FetchRequest) -> SourceResult<Sent> {
         let url = request.url.clone();
         let get = async {
             let (store, path) = self.place(&url)?;
@@ -175,6 +175,11 @@ impl fmt::Debug for ObjectSource {
 
 impl DataSource for ObjectSource {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, SourceResult<FetchResponse>> {
+        let url = request.url.clone();
+        Box::pin(async move { self.get(request).await?.into_plain(&url) })
+    }
+
+    fn fetch_as_sent(&self, request: FetchRequest) -> BoxFuture<'_, SourceResult<Sent>> {
         Box::pin(self.get(request))
     }
 
@@ -192,7 +197,7 @@ impl DataSource for ObjectSource {
 #[derive(Clone)]
 struct Taker {
     request: Arc<FetchRequest>,
-    sender: mpsc::Sender<SourceResult<FetchResponse>>,
+    sender: mpsc::Sender<SourceResult<Sent>>,
 }
 
 /// Connects to a bucket with the shared settings, and checks the responses.
@@ -242,7 +247,7 @@ impl Judge {
     }
 
     /// Requests an object, and checks the response.
-    async fn fetch(&self, asked: &FetchRequest, request: HttpRequest) -> SourceResult<FetchResponse> {
+    async fn fetch(&self, asked: &FetchRequest, request: HttpRequest) -> SourceResult<Sent> {
         let response = self.send(request).await?;
         let status = response.status();
         match answer::judge(asked, status, response.headers(), self.clock.wall()) {

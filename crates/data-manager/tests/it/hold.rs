@@ -15,3 +15,4 @@ mod faults_start;
 mod fixture;
 mod leases;
 mod limits;
+mod odd_servers;

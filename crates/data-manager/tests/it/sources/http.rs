@@ -159,14 +159,39 @@ async fn each_wrong_answer_has_the_kind_that_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_part_with_another_start_end_or_length_is_not_taken() {
+async fn a_part_that_begins_late_ends_early_or_has_another_length_is_not_taken() {
     for (range, body) in
-        [("1-3/8", "123"), ("0-2/8", "012"), ("0-4/8", "01234"), ("0-3/8", "012"), ("4-7/8", "4567")]
+        [("1-3/8", "123"), ("0-2/8", "012"), ("0-4/8", "0123"), ("0-3/8", "012"), ("4-7/8", "4567")]
     {
         let range = format!("Content-Range: bytes {range}");
         let server = Server::start(move |_| answer("206 Partial Content", &[ETAG, &range], body)).await;
         let error = fetch(first_four(at(&server, "/a"))).await.expect_err(body);
         assert_eq!(error.kind, SourceErrorKind::Transient, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_odd_answer_that_has_the_range_is_taken_for_what_it_is() {
+    let part = "206 Partial Content";
+    for (status, range, body, expected) in [
+        (part, "bytes 0-7/8", "01234567", (0, Some(8), "01234567")),
+        (part, "bytes 4-7/8", "4567", (4, Some(8), "4567")),
+        (part, "bytes 2-5/8", "2345", (4, Some(8), "45")),
+        (part, "bytes 0-6/8", "0123456", (4, Some(8), "456")),
+        (part, "bytes 4-5/*", "45", (4, None, "45")),
+        (part, "bytes=4-5/8", "45", (4, Some(8), "45")),
+        (part, "bytes 4-5/5", "4", (4, Some(5), "4")),
+        ("200 OK", "bytes 4-5/8", "45", (4, Some(8), "45")),
+        ("200 OK", "bytes 4-5/8", "01234567", (0, Some(8), "01234567")),
+    ] {
+        let header = format!("Content-Range: {range}");
+        let server = Server::start(move |_| answer(status, &[ETAG, &header], body)).await;
+        let request = FetchRequest { range: Some(4..6), ..first_four(at(&server, "/a")) };
+        let response = fetch(request).await.expect(range);
+        let (offset, total, length) = (response.offset, response.total, response.length);
+        let found = String::from_utf8(bytes(response).await.expect(range)).expect("digits");
+        assert_eq!((offset, total, found.as_str()), expected, "{status} {range}");
+        assert_eq!(length, Some(found.len() as u64), "{status} {range}");
     }
 }
 
