@@ -13,7 +13,7 @@ pub(crate) mod recheck;
 pub(crate) mod scan;
 pub(crate) mod verification;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,6 +26,7 @@ use crate::catalogue::chunk_ref::{Places, ReadyChunk};
 use crate::catalogue::{Found, Staged};
 use crate::data_chunk::{ChunkId, DatasetId, hex_id};
 use crate::data_dir::index::{CatalogueFile, Contents};
+use crate::download::part_map::Begun;
 use crate::download::staging;
 use crate::error::{Error, ErrorKind, Result};
 use crate::faults::{self, is_absent};
@@ -64,6 +65,8 @@ pub(crate) struct OpenDir {
     /// Whether this start has seen every directory in a chunk's place, and each was a complete chunk or known
     /// from the index. A second look at all directories could then add nothing.
     pub(crate) has_seen_all: bool,
+    /// What the staged parts that were found at the start are of, as far as their part maps say.
+    pub(crate) begun: HashMap<ChunkId, Begun>,
     /// The highest number that an earlier run gave to a directory that it moved aside.
     found_aside: u64,
     /// The last number given to a directory that was moved aside. No number is used twice.
@@ -101,6 +104,7 @@ impl OpenDir {
             access,
             has_looked: false,
             has_seen_all: false,
+            begun: HashMap::new(),
             found_aside,
             last_aside: AtomicU64::new(found_aside),
             lock: Mutex::new(lock),
@@ -285,7 +289,7 @@ impl OpenDir {
 
     /// Returns the staged parts. Files that cannot be read are left out of the sizes; a download that needs
     /// them reports the error.
-    fn staged(&self) -> Vec<(ChunkId, Staged)> {
+    fn staged(&mut self) -> Vec<(ChunkId, Staged)> {
         let mut staged = Vec::new();
         for entry in list_or_warn(&self.disk, Path::new(layout::STAGING)) {
             let Some(id) = entry.name.to_str().and_then(layout::parse_id) else { continue };
@@ -293,7 +297,8 @@ impl OpenDir {
             let files = list_or_warn(&self.disk, &path).into_iter();
             let lens = files.map(|file| self.disk.stat(&path.join(file.name)).map_or(0, |stat| stat.len));
             let taken_bytes = lens.fold(0, u64::saturating_add);
-            let done_bytes = staging::done_bytes(&self.disk, &path).unwrap_or_default();
+            let (done_bytes, begun) = staging::look(&self.disk, &path).unwrap_or_default();
+            self.begun.extend(begun.map(|begun| (id, begun)));
             staged.push((id, Staged { dir: self.dir, done_bytes, taken_bytes }));
         }
         staged

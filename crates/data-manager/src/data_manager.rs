@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use crate::assignment::{Assignment, Priority};
 use crate::catalogue::chunk_ref::ChunkRef;
 use crate::catalogue::snapshot::RangeView;
-use crate::catalogue::{DataCatalogue, State, Wakeup, Wanted};
+use crate::catalogue::{DataCatalogue, Staged, State, Wakeup, Wanted};
 use crate::data_chunk::{BlockRange, ChunkId, DataChunk, DataChunkRef, DatasetId, hex_id};
 use crate::data_dir::dataset_names::DatasetNames;
 use crate::data_dir::publisher::Publisher;
@@ -34,7 +34,7 @@ use crate::file_spec::{CheckedChunk, checked_chunk};
 use crate::options::{Limits, Options};
 use crate::sorted::sorted;
 use crate::sources::Sources;
-use crate::status::{ChunkProgress, ChunkStatus, DataDirStatus, PinStatus, SourceStatus, Totals};
+use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinStatus, SourceStatus, Totals};
 use crate::tasks::{LoopWork, TasksManager};
 use crate::verify::{Verification, Verifications, Verify};
 
@@ -382,6 +382,30 @@ impl DataManagerImpl {
     /// it takes does not depend on the number of ready chunks.
     pub fn statuses_unready(&self) -> Vec<ChunkStatus> {
         self.named(self.inner.catalogue.statuses_unready())
+    }
+
+    /// Returns the chunks of which an earlier run has left parts, and which have not been requested since. The
+    /// other lists leave them out.
+    ///
+    /// A request for such a chunk continues its download, and [`DataManagerImpl::delete_chunk`] removes its
+    /// parts. So does an assignment that does not name it, and the hold itself after it has been open for an
+    /// hour. If the parts do not say what they are of, the dataset's id is all zeros and the range is empty.
+    pub fn partial_chunks(&self) -> Vec<ChunkStatus> {
+        let status = |(id, staged): (ChunkId, Staged)| {
+            let data_dir = self.inner.data_dirs.get(usize::from(staged.dir));
+            let begun = data_dir.and_then(|data_dir| data_dir.begun.get(&id)).cloned().unwrap_or_default();
+            ChunkStatus {
+                id,
+                dataset_id: begun.dataset_id,
+                block_range: begun.block_range,
+                state: ChunkState::Partial,
+                // Files of unknown length are as long as what has arrived of them.
+                bytes_done: if begun.total_bytes.is_some() { staged.done_bytes } else { staged.taken_bytes },
+                bytes_total: begun.total_bytes,
+                ..ChunkStatus::default()
+            }
+        };
+        self.named(self.inner.catalogue.read(State::partial).into_iter().map(status).collect())
     }
 
     fn named(&self, mut statuses: Vec<ChunkStatus>) -> Vec<ChunkStatus> {

@@ -31,6 +31,9 @@ pub enum ChunkState {
     /// Published earlier, but hidden now, because its files were missing or could not be read. It becomes
     /// ready again when they are back.
     Away,
+    /// An earlier run has left parts of it, and it has not been requested since. See
+    /// [`partial_chunks`](crate::Hold::partial_chunks).
+    Partial,
 }
 
 /// The reason why the last download attempt failed.

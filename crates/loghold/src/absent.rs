@@ -4,6 +4,7 @@
 
 use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
+use data_manager::status::ChunkStatus;
 
 use crate::block_range::show_block_ranges;
 use crate::chunk_report::{is_here, state_word};
@@ -11,10 +12,19 @@ use crate::exit::{Exit, Failure};
 use data_manager::dataset::Dataset;
 use quantity::show_duration;
 
+/// Returns the chunks that contain a block, also those of which only parts are here.
+pub(crate) fn chunks_with(hold: &Hold, dataset: &Dataset, block: u64) -> Vec<ChunkStatus> {
+    let has_block =
+        |status: &ChunkStatus| status.dataset_id == dataset.id && status.block_range.contains(&block);
+    let mut statuses = hold.why(dataset.id, block);
+    statuses.extend(hold.partial_chunks().into_iter().filter(has_block));
+    statuses
+}
+
 /// Returns why `block` is not found.
 pub(crate) fn block_is_absent(hold: &Hold, dataset: &Dataset, block: u64) -> Failure {
     let message = format!("block {block} of {dataset} is not here");
-    let known = hold.why(dataset.id, block);
+    let known = chunks_with(hold, dataset, block);
     if let Some(status) = known.iter().find(|status| is_here(status)).or(known.first()) {
         let mut reason = vec![format!("chunk {} is {}", hex_id(&status.id), state_word(status.state))];
         match &status.last_error {

@@ -317,6 +317,7 @@ pub(crate) enum StateName {
     Retired,
     Removing,
     Away,
+    Partial,
 }
 
 #[derive(Debug, Args, Serialize, Deserialize)]

@@ -128,6 +128,7 @@ pub(crate) fn state_word(state: ChunkState) -> &'static str {
         ChunkState::Retired => "retired",
         ChunkState::Removing => "removing",
         ChunkState::Away => "away",
+        ChunkState::Partial => "partial",
         _ => "unknown",
     }
 }

@@ -8,7 +8,7 @@ use host::Clock;
 
 use crate::cancel::Cancel;
 use crate::catalogue::chunk_ref::ReadyChunk;
-use crate::catalogue::entry::{Actual, Entry, Wanted};
+use crate::catalogue::entry::{Actual, Entry, Staged, Wanted};
 use crate::catalogue::state::State;
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId};
 use crate::data_source::redacted;
@@ -38,6 +38,12 @@ impl State {
             None => entry_status(id, self.entries.get(id)?, now, clock)?,
         };
         Some(ChunkStatus { leases: self.leases.holding(id), ..status })
+    }
+
+    /// Returns the staged parts from earlier runs whose chunks are not known otherwise, sorted by id.
+    pub(crate) fn partial(&self) -> Vec<(ChunkId, Staged)> {
+        let is_unknown = |id: &ChunkId| self.ready_chunks.get(id).is_none() && !self.entries.contains_key(id);
+        self.leftovers.iter().filter(|(id, _)| is_unknown(id)).map(|(id, staged)| (*id, *staged)).collect()
     }
 
     pub(crate) fn progress(&self) -> Vec<ChunkProgress> {

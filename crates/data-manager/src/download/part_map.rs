@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::data_chunk::hex_id;
+use crate::data_chunk::{BlockRange, DatasetId, hex_id, parse_hex_id};
 use crate::data_source::redacted;
 use crate::digest::{Sum, parse_hex_digest, segment_count, segment_len};
 use crate::file_name::FILES_MAX;
 use crate::file_spec::{CheckedChunk, FileSpec};
+use crate::on_disk::layout;
 
 const FORMAT: u32 = 2;
 /// Enough for 64 files of 64 GiB. Segments in later lines are downloaded again.
@@ -27,6 +28,15 @@ pub(crate) struct PartMap {
     /// One for each file of the header, in its order.
     files: Vec<FileParts>,
     valid_len: usize,
+}
+
+/// The chunk whose download was begun.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Begun {
+    pub(crate) dataset_id: DatasetId,
+    pub(crate) block_range: BlockRange,
+    /// Its size, if the length of every file is known.
+    pub(crate) total_bytes: Option<u64>,
 }
 
 /// One record about a staged chunk. Files are numbered in the order of their names.
@@ -187,6 +197,17 @@ impl PartMap {
             is_there.then(|| parts.segments().map(|(_, len, _)| len).sum::<u64>())
         });
         done.fold(0, u64::saturating_add)
+    }
+
+    /// Returns what the parts are of, or `None` if that is unknown.
+    pub(crate) fn begun(&self) -> Option<Begun> {
+        let header = self.header.as_ref()?;
+        let mut totals = header.files.iter().zip(&self.files).map(|(file, parts)| parts.total.or(file.size));
+        Some(Begun {
+            dataset_id: parse_hex_id(&header.dataset_id)?,
+            block_range: layout::half_open(header.first_block, header.last_block)?,
+            total_bytes: totals.try_fold(0u64, |sum, total| sum.checked_add(total?)),
+        })
     }
 
     /// Applies a record, unless it contradicts the descriptor or the object's length.

@@ -285,6 +285,10 @@ impl<'a> RangeWriter<'a> {
             // As long as the length is unknown, a segment could be the whole file, which is hashed in another
             // way. The file is hashed from the disk at the end.
             let before = self.position;
+            if self.position + gathered.len() as u64 >= SEGMENT_BYTES {
+                // After a kill, the header of the part map says which chunk this file is of.
+                job.staging.keep()?;
+            }
             self.position += gathered.len() as u64;
             if self.position / UNSAID_BYTES > before / UNSAID_BYTES
                 && let Err(error) = job.expect_room(UNSAID_BYTES)

@@ -13,7 +13,7 @@ use crate::cancel::Cancel;
 use crate::data_chunk::ChunkId;
 use crate::data_source::Validator;
 use crate::digest::{Algorithm, SEGMENT_BYTES, SegmentHasher, Sum, segment_count, segment_range};
-use crate::download::part_map::{PartMap, PartRecord};
+use crate::download::part_map::{Begun, PartMap, PartRecord};
 use crate::download::plan::FilePlan;
 use crate::file_spec::{CheckedChunk, FileSpec};
 use crate::on_disk::layout;
@@ -330,12 +330,12 @@ fn read_parts(parts: &File) -> io::Result<Option<PartMap>> {
     Ok(Some(PartMap::decode(&parts.read_all(PARTS_BYTES_MAX)?)))
 }
 
-/// Returns how many bytes in a staging directory need not be downloaded again, according to its part map. The
-/// lengths of the files do not show this, because they may be allocated in full from the start. The map is
-/// checked when the download continues.
-pub(crate) fn done_bytes(disk: &Disk, path: &Path) -> io::Result<u64> {
+/// Returns how many bytes in a staging directory need not be downloaded again, and what they are of, according to
+/// its part map. The lengths of the files do not show this, because they may be allocated in full from the start.
+/// The map is checked when the download continues.
+pub(crate) fn look(disk: &Disk, path: &Path) -> io::Result<(u64, Option<Begun>)> {
     let map = read_parts(&disk.open_file(&path.join(layout::PARTS))?)?.unwrap_or_default();
-    Ok(map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)))
+    Ok((map.done_bytes(|name| disk.stat(&path.join(name)).map_or(0, |stat| stat.len)), map.begun()))
 }
 
 /// Deletes the staged parts of a chunk, if there are any.

@@ -56,10 +56,10 @@ fn what_is_staged_is_done_as_far_as_its_part_map_says_however_long_its_files_are
         stage(&staging, chunk.files[0].algorithm(), segments);
         let path = staging.path.clone();
         assert_eq!(disk.stat(&path.join("a.parquet")).unwrap().len, LEN);
-        assert_eq!(done_bytes(&disk, &path).unwrap(), done, "{segments} segments, digest {digest:?}");
+        assert_eq!(look(&disk, &path).unwrap().0, done, "{segments} segments, digest {digest:?}");
         assert_eq!(open().1[0].done_bytes(), done, "and no more is taken up");
         disk.remove_file(&path.join("a.parquet")).unwrap();
-        assert_eq!(done_bytes(&disk, &path).unwrap(), 0, "of a file that is gone nothing is");
+        assert_eq!(look(&disk, &path).unwrap().0, 0, "of a file that is gone nothing is");
     }
 }
 

@@ -3,7 +3,7 @@
 use origin::{Fault, Plan};
 use serde_json::Value;
 
-use crate::program::{Program, Run, Served, damage, descriptor, ended, id_of, read, send_signal};
+use crate::program::{Program, Run, Served, damage, descriptor, ended, id_of, names_in, read, send_signal};
 
 const MIB: u64 = 1 << 20;
 
@@ -183,6 +183,34 @@ fn control_c_ends_with_130_and_the_next_run_goes_on() {
     assert!(kept > 0 && sent <= LEN - kept, "{kept} bytes were kept, and {sent} of {LEN} were sent again");
     let path = row(&run, 1)["path"].as_str().unwrap().to_string();
     assert_eq!(read(&std::path::Path::new(&path).join("blocks.parquet")), served.content("one"));
+}
+
+#[test]
+fn the_parts_of_a_killed_download_are_shown_and_can_be_removed() {
+    const LEN: u64 = 24 * MIB;
+    for chosen in [&["0x0101"][..], &["--dataset", "trial", "--blocks", "0..10"]] {
+        let served = Served::start(&[("one", LEN)]);
+        // This is more than the buffers of a connection hold, so some of it has been written.
+        served.origin.set_fault("one", Plan::always(Fault::HangBody { after: 22 * MIB }));
+        let program = Program::new();
+        program.write("chunks.json", descriptor(1, 0, 10, &served.url("one")));
+        let child = program.start(&["chunk", "get", "chunks.json", "--allow-private"]);
+        served.runtime.block_on(served.origin.wait_for_bytes(22 * MIB));
+        send_signal(&child, "KILL");
+        ended(child);
+
+        let partial = row(&program.run(&["chunk", "ls", "--json"]), 1);
+        assert_eq!((&partial["state"], &partial["bytes_total"]), (&"partial".into(), &LEN.into()));
+        assert_eq!((&partial["dataset_name"], &partial["block_range"]["end"]), (&"trial".into(), &10.into()));
+        assert!(partial["bytes"].as_u64().unwrap() > 0, "{partial}");
+        assert_eq!(program.run(&["status", "--json"]).json()["chunks"]["partial_bytes"], partial["bytes"]);
+        assert_eq!(row(&program.run(&["chunk", "why", "trial", "5", "--json"]), 1), partial);
+
+        let removed = program.run(&[&["chunk", "rm", "--json"], chosen].concat());
+        assert_eq!((removed.code, &row(&removed, 1)["state"]), (0, &"removed".into()), "{removed:?}");
+        assert!(names_in(&program.path("data/.staging")).is_empty());
+        assert_eq!(program.run(&["status", "--json"]).json()["data_dirs"][0]["staged_bytes"], 0);
+    }
 }
 
 #[test]

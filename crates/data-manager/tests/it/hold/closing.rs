@@ -18,6 +18,7 @@ use host::sim::SimDisk;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::LocalSet;
 
+use crate::hold::fixture::scripted::{Manner, Scripted, event, options};
 use crate::hold::fixture::{DATASET, PATIENCE, expect_event, id};
 
 /// A wait that must be ended by something else than its time.
@@ -199,6 +200,24 @@ fn a_deletion_that_races_with_closing_lasts_if_it_was_accepted() {
         });
         assert_eq!(open_on(&sim, None).list_chunks().is_empty(), is_deleted);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn staged_parts_that_are_deleted_just_before_closing_are_gone() {
+    let (dir, source) = (tempfile::tempdir().unwrap(), Scripted::new());
+    let hold = source.open(options(&dir));
+    let mut watch = hold.watch();
+    hold.download_chunk(source.chunk("host", 1, Manner::SilentAfter(10))).unwrap();
+    event(&mut watch, "a failure", |event| matches!(event, Event::Failed { .. })).await;
+    hold.close_in_task().await;
+    let hold = source.open(options(&dir));
+    let partial = hold.partial_chunks();
+    assert_eq!((partial.len(), partial[0].bytes_total), (1, Some(1_000)));
+    // The loop is waiting when the next two calls come.
+    tokio::task::yield_now().await;
+    assert!(hold.delete_chunk(partial[0].id));
+    hold.close_in_task().await;
+    assert!(source.open(options(&dir)).partial_chunks().is_empty());
 }
 
 /// Runs work in one of the places where a program's code may run.

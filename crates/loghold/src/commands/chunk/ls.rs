@@ -1,12 +1,12 @@
 //! `loghold chunk ls`: lists the chunks that are here, by dataset and block.
 
 use data_manager::Hold;
-use data_manager::status::ChunkStatus;
+use data_manager::status::{ChunkState, ChunkStatus};
 
 use crate::absent::dataset_is_absent;
 use crate::args::ListArguments;
 use crate::chunk_report::{ChunkReport, is_here, order};
-use crate::commands::chunk::{LOOKED_AT_MAX, is_in_states, look_through, say_what_is_away};
+use crate::commands::chunk::{LOOKED_AT_MAX, all_statuses, is_in_states, look_through, say_what_is_away};
 use crate::exit::Outcome;
 use crate::operation::{Operation, Rows, Work};
 
@@ -35,14 +35,14 @@ impl Operation for ListArguments {
             statuses.retain(|status| is_in_states(status, &self.state));
         }
         statuses.sort_by_key(order);
-        if statuses.is_empty() && self.state.is_empty() {
-            let is_begun = hold.data_dirs().iter().any(|dir| dir.staged_bytes > 0);
-            let begun = if is_begun {
-                ", but parts of some: the `loghold chunk get` that began them continues there"
-            } else {
-                ""
-            };
-            notes.say(&format!("no chunk is here{begun}"));
+        let partial = statuses.iter().filter(|status| status.state == ChunkState::Partial).count();
+        if self.state.is_empty() && partial == statuses.len() {
+            notes.say(if partial == 0 { "no chunk is here" } else { "no chunk is here, but parts of some" });
+        }
+        if self.state.is_empty() && partial > 0 {
+            notes.say(
+                "the command that began a partial chunk continues it, and `loghold chunk rm` removes it",
+            );
         }
         statuses.iter().try_for_each(|status| row(ChunkReport::new(status)))
     }
@@ -50,7 +50,7 @@ impl Operation for ListArguments {
 
 /// Returns the chunks of the dataset, or all chunks if none is named.
 fn asked(hold: &Hold, arguments: &ListArguments) -> Vec<ChunkStatus> {
-    let mut statuses = hold.statuses();
+    let mut statuses = all_statuses(hold);
     if let Some(dataset) = &arguments.dataset {
         statuses.retain(|status| status.dataset_id == dataset.id);
     }

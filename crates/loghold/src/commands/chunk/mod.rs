@@ -13,6 +13,7 @@ pub(crate) mod why;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use data_manager::Hold;
 use data_manager::status::ChunkStatus;
 use quantity::counted;
 
@@ -48,6 +49,13 @@ pub(crate) fn look_through_for(Work { hold, notes, wishes, .. }: &Work, time_max
     if !is_through {
         notes.say("the data directory is large, and not looked through yet: what was put there by hand may be missing here");
     }
+}
+
+/// Returns every chunk of which anything is here or wanted, also the parts that a stopped download has left.
+fn all_statuses(hold: &Hold) -> Vec<ChunkStatus> {
+    let mut statuses = hold.statuses();
+    statuses.extend(hold.partial_chunks());
+    statuses
 }
 
 pub(crate) fn is_in_states(status: &ChunkStatus, names: &[StateName]) -> bool {

@@ -8,12 +8,13 @@ use std::time::Duration;
 use data_manager::Hold;
 use data_manager::data_chunk::ChunkId;
 use data_manager::error::ErrorKind;
-use data_manager::status::ChunkStatus;
+use data_manager::status::{ChunkState, ChunkStatus};
 
 use crate::absent::dataset_is_absent;
 use crate::args::{Blocks, RemoveArguments};
 use crate::block_range::show_block_range;
 use crate::chunk_report::ChunkReport;
+use crate::commands::chunk::all_statuses;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::operation::{Operation, Rows, Work};
@@ -40,7 +41,7 @@ impl Operation for RemoveArguments {
 }
 
 fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Vec<ChunkStatus>> {
-    let mut statuses = hold.statuses();
+    let mut statuses = all_statuses(hold);
     let Some(dataset) = &arguments.dataset else {
         let known = statuses.iter().map(|status| status.id).collect();
         let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&known));
@@ -72,11 +73,13 @@ fn remove(hold: &Hold, notes: &Notes, chosen: &[ChunkStatus]) -> Outcome<Vec<Chu
         leases.iter().filter(|lease| lease.damage.is_some()).map(|lease| lease.lease.name.as_str()).collect();
     let mut held_back: BTreeSet<&str> = BTreeSet::new();
     for status in chosen {
-        let is_leased = !status.leases.is_empty() || !damaged.is_empty();
-        if !is_leased {
+        let is_leased =
+            status.state != ChunkState::Partial && (!status.leases.is_empty() || !damaged.is_empty());
+        if is_leased {
+            held_back.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
+        } else {
             wait_gone(hold, status.id)?;
         }
-        held_back.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
         reports.push(ChunkReport {
             state: if is_leased { "retired" } else { "removed" }.into(),
             is_wanted: false,

@@ -5,10 +5,11 @@ use std::time::Duration;
 use data_manager::Hold;
 use data_manager::status::ChunkStatus;
 
-use crate::absent::block_is_absent;
+use crate::absent::{block_is_absent, chunks_with};
 use crate::args::WhyArguments;
 use crate::block_range::show_block_range;
 use crate::chunk_report::ChunkReport;
+use crate::commands::chunk::all_statuses;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::id_prefix::IdPrefix;
@@ -33,7 +34,7 @@ impl Operation for WhyArguments {
         let statuses = match Subject::parse(self)? {
             Subject::Chunk(prefix) => vec![chunk_of(hold, &prefix)?],
             Subject::Block(dataset, block) => {
-                let statuses = hold.why(dataset.id, block);
+                let statuses = chunks_with(hold, &dataset, block);
                 if statuses.is_empty() {
                     return Err(block_is_absent(hold, &dataset, block));
                 }
@@ -64,13 +65,18 @@ impl Subject {
 }
 
 pub(crate) fn chunk_of(hold: &Hold, prefix: &IdPrefix) -> Outcome<ChunkStatus> {
-    let known = hold.statuses().iter().map(|status| status.id).collect();
-    let status = hold.status(prefix.resolve(&known)?);
+    let statuses = all_statuses(hold);
+    let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;
+    let status = statuses.into_iter().find(|status| status.id == id);
     status.ok_or_else(|| Failure::new(Exit::NotFound, "the chunk has just gone"))
 }
 
 fn paragraph(report: &ChunkReport) -> String {
-    let wanted = if report.is_wanted { "wanted" } else { "not wanted any more" };
+    let wanted = match (report.is_wanted, &*report.state) {
+        (true, _) => "wanted",
+        (false, "partial") => "left by an earlier download",
+        (false, _) => "not wanted any more",
+    };
     let total = report.bytes_total.filter(|&total| total != report.bytes);
     let total = total.map_or_else(String::new, |total| format!(" of {}", show_bytes(total)));
     let time = |ms| show_duration(Duration::from_millis(ms));

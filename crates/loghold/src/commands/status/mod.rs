@@ -74,10 +74,18 @@ fn lines(report: &StatusReport) -> Vec<(&'static str, String)> {
     ];
     parts
         .extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")));
+    if chunks.partial > 0 {
+        parts.push(format!("{} partial ({})", chunks.partial, show_bytes(chunks.partial_bytes)));
+    }
     lines.push(("chunks", parts.join(", ")));
     lines.extend(report.data_dirs.iter().map(|dir| {
         let (chunks, free) = (show_bytes(dir.ready_bytes), show_bytes(dir.free_bytes));
-        ("disk", format!("{}: {chunks} of chunks, {free} free", dir.path.shown()))
+        let staged = if dir.staged_bytes > 0 {
+            format!(" {} staged,", show_bytes(dir.staged_bytes))
+        } else {
+            String::new()
+        };
+        ("disk", format!("{}: {chunks} of chunks,{staged} {free} free", dir.path.shown()))
     }));
     lines.extend(report.datasets.iter().map(|dataset| ("dataset", line_of(dataset))));
     lines.extend(report.missing.iter().take(MISSING_SHOWN_MAX).map(|chunk| ("missing", why(chunk))));

@@ -38,6 +38,11 @@ pub(crate) struct Counts {
     pub(crate) away: u64,
     pub(crate) retired: u64,
     pub(crate) removing: u64,
+    /// Chunks of which an earlier download has left parts, and the bytes that have arrived of them.
+    #[serde(default)]
+    pub(crate) partial: u64,
+    #[serde(default)]
+    pub(crate) partial_bytes: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -85,7 +90,7 @@ impl StatusReport {
         StatusReport {
             is_well: troubles.is_empty(),
             troubles,
-            chunks: Counts::of(&totals),
+            chunks: Counts::of(&totals, &hold.partial_chunks()),
             data_dirs: data_dirs.iter().map(DataDirReport::of).collect(),
             datasets: hold.datasets().iter().map(|id| BlocksHere::of(hold, id)).collect(),
             missing_chunks: missing.len(),
@@ -102,9 +107,22 @@ pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
 }
 
 impl Counts {
-    fn of(totals: &Totals) -> Counts {
+    fn of(totals: &Totals, partial: &[ChunkStatus]) -> Counts {
         let Totals { ready, ready_bytes, queued, staging, failed, away, retired, removing, .. } = *totals;
-        Counts { ready, ready_bytes, queued, staging, failed, away, retired, removing }
+        let partial_bytes = partial.iter().map(|status| status.bytes_done).fold(0, u64::saturating_add);
+        let partial = partial.len() as u64;
+        Counts {
+            ready,
+            ready_bytes,
+            queued,
+            staging,
+            failed,
+            away,
+            retired,
+            removing,
+            partial,
+            partial_bytes,
+        }
     }
 }
 

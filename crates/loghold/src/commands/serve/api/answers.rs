@@ -406,6 +406,7 @@ fn page_of_chunks(hold: &Hold, call: &Call) -> Result<Chunks, Problem> {
     let after = call.optional("after", parse_place)?;
     let rows = call.number("limit", 1..=ROWS_MAX)?.unwrap_or(ROWS);
     let mut statuses = hold.statuses();
+    statuses.extend(hold.partial_chunks());
     statuses.retain(|status| {
         dataset.as_ref().is_none_or(|dataset| status.dataset_id == dataset.id)
             && (states.is_empty() || is_in_states(status, &states))
