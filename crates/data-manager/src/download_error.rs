@@ -50,6 +50,8 @@ pub(crate) enum DownloadErrorKind {
     /// The chunk's destination is on another mount, so the staged directory cannot be renamed to it. Only an
     /// operator can change that.
     OtherMount,
+    /// The process or the file system allows no file of this size. Only an operator can change that.
+    TooLarge,
     /// This crate, or a source that the user provides, panicked. It is unknown what was written.
     Panicked,
     /// The download was stopped.
@@ -64,7 +66,9 @@ impl DownloadErrorKind {
             DownloadErrorKind::Source(SourceErrorKind::Refused) => FailureKind::Refused,
             DownloadErrorKind::Damaged => FailureKind::Damaged,
             DownloadErrorKind::NoRoom => FailureKind::NoRoom,
-            DownloadErrorKind::Disk | DownloadErrorKind::OtherMount => FailureKind::Disk,
+            DownloadErrorKind::Disk | DownloadErrorKind::OtherMount | DownloadErrorKind::TooLarge => {
+                FailureKind::Disk
+            }
             DownloadErrorKind::Panicked => FailureKind::Panicked,
             DownloadErrorKind::Source(_)
             | DownloadErrorKind::Closed
@@ -106,6 +110,11 @@ impl DownloadError {
     pub(crate) fn disk(what: impl fmt::Display, error: &std::io::Error) -> DownloadError {
         let kind = match error.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => DownloadErrorKind::NoRoom,
+            std::io::ErrorKind::FileTooLarge => {
+                let message =
+                    format!("{what}: {error}: `ulimit -f` or the file system allows no file of this size");
+                return DownloadError::new(DownloadErrorKind::TooLarge, message);
+            }
             _ => DownloadErrorKind::Disk,
         };
         DownloadError::new(kind, format!("{what}: {error}"))
@@ -118,7 +127,9 @@ impl DownloadError {
     /// is not all retried at the same time. It is never shorter than the source asked for.
     pub(crate) fn backoff(&self, mut attempts: u32, random: u64) -> Option<Duration> {
         let (first_ms, last_ms) = match self.kind {
-            DownloadErrorKind::Source(SourceErrorKind::Refused) | DownloadErrorKind::OtherMount => {
+            DownloadErrorKind::Source(SourceErrorKind::Refused)
+            | DownloadErrorKind::OtherMount
+            | DownloadErrorKind::TooLarge => {
                 return None;
             }
             DownloadErrorKind::Source(SourceErrorKind::Busy) => (1_000, 120_000),
@@ -158,7 +169,10 @@ impl DownloadError {
 
     /// Returns whether the next attempt can continue from the staged parts.
     pub(crate) fn keeps_staged(&self) -> bool {
-        !matches!(self.kind, DownloadErrorKind::Disk | DownloadErrorKind::Panicked)
+        !matches!(
+            self.kind,
+            DownloadErrorKind::Disk | DownloadErrorKind::TooLarge | DownloadErrorKind::Panicked
+        )
     }
 }
 

@@ -41,6 +41,7 @@ pub use limits::{
 pub use lock::{DirLock, LockError, Lost, locked, name_of_owner};
 pub use scheduling::Scheduling;
 pub use sendfile::{Sendable, is_sendable, send_file};
+pub use size_limit::{file_bytes_max, survive_size_limit};
 pub use watch::Watch;
 
 #[cfg(not(target_os = "linux"))]
@@ -58,4 +59,5 @@ mod scheduling;
 mod sendfile;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod size_limit;
 mod watch;

@@ -31,6 +31,7 @@ mod remote;
 mod runtime;
 mod selection;
 mod settings;
+mod size_limit;
 mod stop;
 mod stop_signal;
 mod store_dir;
@@ -45,7 +46,8 @@ use crate::args::Arguments;
 use crate::exit::Outcome;
 
 fn main() -> ExitCode {
-    match run() {
+    host::survive_size_limit();
+    match run().map_err(size_limit::explained) {
         Ok(code) => code,
         Err(failure) => {
             output::print_failure(&failure);

@@ -132,6 +132,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the running verifications, whose waits end when the hold is closed",
     },
     Allowed {
+        file: "crates/host/src/size_limit.rs",
+        kinds: &[Unsafe],
+        reason: "a handler for SIGXFSZ that does nothing",
+    },
+    Allowed {
         file: "crates/data-manager/src/tasks.rs",
         kinds: &[Locks, Spawns, Clocks],
         reason: "the pool itself: its tasks, the time of the next try, and a limit that changes while they run",

@@ -33,4 +33,6 @@ mod released;
 #[cfg(test)]
 mod sealing;
 #[cfg(test)]
+mod size_limit;
+#[cfg(test)]
 mod usage;

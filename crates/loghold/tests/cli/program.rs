@@ -91,6 +91,14 @@ impl Program {
         finish(self.command(arguments).env("TZ", zone), "")
     }
 
+    /// Runs a script of `sh`, in which `$0` is the program.
+    pub(crate) fn run_script(&self, script: &str) -> Run {
+        let mut command = Command::new("sh");
+        command.args(["-c", script, env!("CARGO_BIN_EXE_loghold")]).current_dir(self.dir.path());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).env("LOGHOLD_DATA_DIR", self.path("data"));
+        finish(&mut command, "")
+    }
+
     /// Starts a run in the background.
     pub(crate) fn start(&self, arguments: &[&str]) -> Child {
         self.command(arguments).stdin(Stdio::null()).spawn().unwrap()
