@@ -4,7 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-use data_manager::data_chunk::DataChunkRef;
 use origin::{Link, Origin};
 
 use crate::Outcome;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use data_manager::data_source::DataSource;
 use data_manager::sources::FileSource;
-use data_manager::{DataChunk, DataChunkRef, Hold, Options, Parts, dataset_id};
+use data_manager::{DataChunk, Hold, Options, Parts, dataset_id};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);

@@ -24,5 +24,10 @@ pub enum Dropping {
     #[default]
     Now,
     /// This long after every chunk of the new set is ready. Readers find the old chunks until then.
+    ///
+    /// The disks must have room for the old and the new chunks together. No old chunk is dropped to make room, so
+    /// otherwise the assignment waits for ever: its chunks fail with
+    /// [`FailureKind::NoRoom`](crate::status::FailureKind::NoRoom) and are tried again. The same holds while a
+    /// new chunk cannot be downloaded. To go on, apply the assignment again with [`Dropping::Now`].
     AfterApplied(Duration),
 }

@@ -41,7 +41,6 @@
 //! let files = HashMap::from([("blocks.parquet".to_string(), "memory://here/blocks.parquet".to_string())]);
 //! hold.download_chunk(DataChunk { id: [1; 32], dataset_id: [7; 32], block_range: 0..36, files })?;
 //! let chunk = hold.wait_chunk([1; 32], Duration::from_secs(60))?;
-//! # use data_manager::data_chunk::DataChunkRef;
 //! assert_eq!(std::fs::read(chunk.path().join("blocks.parquet")).unwrap(), b"PAR1");
 //! # Ok::<(), data_manager::error::Error>(())
 //! ```

@@ -42,7 +42,16 @@ pub struct Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+    /// Returns an error of this kind. Other implementations of [`DataManager`](crate::DataManager) need this,
+    /// such as those in tests.
+    ///
+    /// ```
+    /// use data_manager::{Error, ErrorKind};
+    ///
+    /// let error = Error::new(ErrorKind::Full, "no space for chunks");
+    /// assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Full, "no space for chunks"));
+    /// ```
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error { kind, message: message.into(), source: None }
     }
 

@@ -45,7 +45,7 @@
 //! use std::collections::HashMap;
 //! use std::sync::Arc;
 //! use std::time::Duration;
-//! use data_manager::data_chunk::{DataChunk, DataChunkRef};
+//! use data_manager::data_chunk::DataChunk;
 //! use data_manager::data_source::DataSource;
 //! use data_manager::data_manager::{DataManagerImpl, Parts};
 //! use data_manager::options::Options;
@@ -122,6 +122,9 @@ pub use assignment::Assignment;
 pub use catalogue::chunk_ref::ChunkRef;
 pub use catalogue::snapshot::RangeView;
 pub use data_chunk::{BlockRange, ChunkId, DataChunk, DataChunkRef, DatasetId, dataset_id};
-pub use error::Error;
+pub use error::{Error, ErrorKind};
+pub use host::{Clock, Disk, TimeSource};
 pub use mounts::{AwayDir, away_dirs};
 pub use options::Options;
+/// The type of [`Parts::runtime`].
+pub use tokio::runtime::Handle as RuntimeHandle;

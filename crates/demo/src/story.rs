@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use data_manager::data_chunk::{ChunkId, DataChunk, DataChunkRef, dataset_id};
+use data_manager::data_chunk::{ChunkId, DataChunk, dataset_id};
 use data_manager::options::{Network, Options};
 use data_manager::verify::Verify;
 use data_manager::{ChunkRef, Hold};

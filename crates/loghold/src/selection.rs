@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use data_manager::data_chunk::{DataChunkRef, hex_id};
+use data_manager::data_chunk::hex_id;
 use data_manager::lease::{LEASE_OWNER_BYTES_MAX, Lease, LeaseStatus};
 use data_manager::status::{ChunkState, ChunkStatus};
 use data_manager::{ChunkRef, Hold};

@@ -5,7 +5,6 @@ use std::path::Path;
 use bytes::Bytes;
 use chunk_store::{Copies, Manifest};
 use data_manager::Hold;
-use data_manager::data_chunk::DataChunkRef;
 use host::Disk;
 
 use crate::sealed_chunk::id_of;

@@ -10,7 +10,7 @@ use arrow_array::{ArrayRef, RecordBatch, UInt64Array};
 use bench_kit::args::Shared;
 use bench_kit::machine;
 use bench_kit::report::{OURS, Sheet};
-use data_manager::data_chunk::{DataChunk, DataChunkRef, DatasetId};
+use data_manager::data_chunk::{DataChunk, DatasetId};
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::data_source::DataSource;
 use data_manager::options::{Network, Options};

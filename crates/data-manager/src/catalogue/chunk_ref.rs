@@ -38,6 +38,11 @@ impl ChunkRef {
         ChunkRef { ready_chunk: Arc::clone(ready_chunk), path: OnceLock::new() }
     }
 
+    /// Returns the directory with the chunk's files.
+    pub fn path(&self) -> &Path {
+        self.path.get_or_init(|| self.ready_chunk.path().into_boxed_path())
+    }
+
     /// Returns the chunk's id.
     pub fn id(&self) -> ChunkId {
         self.ready_chunk.id
@@ -70,7 +75,7 @@ impl ChunkRef {
 
 impl DataChunkRef for ChunkRef {
     fn path(&self) -> &Path {
-        self.path.get_or_init(|| self.ready_chunk.path().into_boxed_path())
+        ChunkRef::path(self)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use chunk_store::{Manifest, ManifestChain, missing_dir};
 use data_manager::ChunkRef;
-use data_manager::data_chunk::{DataChunkRef, hex_id};
+use data_manager::data_chunk::hex_id;
 use data_manager::status::ChunkProgress;
 use serde::{Deserialize, Serialize};
 use service::{Error, Follower, Following, HotCopy, Lag, Listener, Notice, Overall, Stuck};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::hold::fixture::scripted::{Manner, Scripted, options, ready};
 use crate::hold::fixture::{DATASET, PATIENCE, World, expect_event, files, id, is_whole, wide_id};
-use data_manager::data_chunk::{DataChunk, DataChunkRef, hex_id};
+use data_manager::data_chunk::{DataChunk, hex_id};
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::error::ErrorKind;
 use data_manager::event::Event;

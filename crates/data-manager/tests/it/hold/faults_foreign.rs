@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::hold::fixture::{PATIENCE, World, expect_event};
-use data_manager::data_chunk::{ChunkId, DataChunkRef, DatasetId};
+use data_manager::data_chunk::{ChunkId, DatasetId};
 use data_manager::data_manager::DataManagerImpl;
 use data_manager::event::Event;
 use data_manager::status::ChunkState;

@@ -8,7 +8,7 @@ use crate::hold::fixture::{
     DATASET, PATIENCE, Said, Stock, World, assert_nothing_wrong, expect_event, stocked, wide_id,
 };
 use data_manager::assignment::{Assignment, Dropping, Priority};
-use data_manager::data_chunk::{DataChunk, DataChunkRef};
+use data_manager::data_chunk::DataChunk;
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::error::ErrorKind;
 use data_manager::event::Event;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::hold::fixture::faults::{Case, damages, refusals};
 use crate::hold::fixture::scripted::{Manner, Scripted, bytes_of, options, ready};
 use crate::hold::fixture::{PATIENCE, Said, Stock, World, assert_nothing_wrong, stocked, wide_id};
-use data_manager::data_chunk::{ChunkId, DataChunkRef, hex_id};
+use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::event::{Event, Watch};
 use data_manager::options::Mirror;

@@ -12,7 +12,6 @@ use crate::hold::fixture::scripted::{
 use crate::hold::fixture::wide_id;
 use bytes::Bytes;
 use data_manager::assignment::{Assignment, Dropping, Priority};
-use data_manager::data_chunk::DataChunkRef;
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::data_source::{
     Body, BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind,

@@ -11,7 +11,7 @@ use crate::hold::fixture::{
 };
 use bytes::Bytes;
 use data_manager::assignment::{Assignment, Priority};
-use data_manager::data_chunk::{DataChunk, DataChunkRef};
+use data_manager::data_chunk::DataChunk;
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::data_source::{
     Body, BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind,

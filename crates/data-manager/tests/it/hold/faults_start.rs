@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::hold::fixture::scripted::{Manner, Scripted};
 use crate::hold::fixture::{PATIENCE, World, id, is_whole, wide_id};
-use data_manager::data_chunk::{DataChunkRef, hex_id};
+use data_manager::data_chunk::hex_id;
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::error::ErrorKind;
 use data_manager::options::Options;

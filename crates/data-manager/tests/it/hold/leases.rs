@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use data_manager::data_chunk::DataChunkRef;
 use data_manager::data_manager::DataManagerImpl;
 use data_manager::error::ErrorKind;
 use data_manager::event::Event;

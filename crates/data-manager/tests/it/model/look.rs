@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 
 use data_manager::ChunkRef;
-use data_manager::data_chunk::DataChunkRef;
 use host::Disk;
 use host::sim::SimDisk;
 

@@ -1,6 +1,6 @@
 //! `loghold chunk find`: the chunk that holds a block.
 
-use data_manager::data_chunk::{DataChunkRef, hex_id};
+use data_manager::data_chunk::hex_id;
 use data_manager::dataset::Dataset;
 use data_manager::{ChunkRef, Hold};
 use schemars::JsonSchema;

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use data_manager::Hold;
-use data_manager::data_chunk::{ChunkId, DataChunkRef};
+use data_manager::data_chunk::ChunkId;
 use data_manager::event::Event;
 use data_manager::status::ChunkState;
 use host::Disk;
