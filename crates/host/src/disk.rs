@@ -247,8 +247,8 @@ impl Disk {
     ///
     /// The lock belongs to the returned guard and ends with it, even if the process is killed. The file
     /// stays, but means nothing then. A second lock fails with [`LockError::Held`], even in the same process.
-    /// Programs that this process starts do not inherit the lock. A bare fork does, and then the lock lasts
-    /// until both processes have ended.
+    /// Programs that this process starts do not inherit the lock, and do not delay its end. A bare fork
+    /// inherits it: if this process is killed, the lock lasts until the fork has ended too.
     pub fn lock(&self, name: &Path) -> Result<DirLock, LockError> {
         self.lock_as(name, |path| self.media.lock(path))
     }

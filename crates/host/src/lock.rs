@@ -2,7 +2,7 @@
 //! the guard that callers get, [`RealLock`] the lock of a file, and [`RootLock`] that of a whole tree.
 
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -132,7 +132,7 @@ const NOTHING: i32 = -1;
 pub(crate) struct RootLock {
     root: PathBuf,
     name: PathBuf,
-    dir: OwnedFd,
+    dir: Flocked,
     file: Mutex<Signed>,
     /// `None` if the system has no watches left.
     events: Option<OwnedFd>,
@@ -163,6 +163,7 @@ impl RootLock {
     ) -> Result<RootLock, LockError> {
         let dir =
             openat(beneath, ".", ROOT_FLAGS, Mode::empty()).map_err(|errno| LockError::Io(errno.into()))?;
+        let dir = Flocked::new(dir);
         let mut lock = retry_for(BUSY_MAX, || {
             // The file is locked first, because it names its owner. It is released if the directory is busy,
             // because an owner whose file was deleted needs the new one.
@@ -333,7 +334,7 @@ fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
 }
 
 /// Returns true if no other process holds the directory.
-fn lock_dir(dir: &OwnedFd) -> bool {
+fn lock_dir(dir: &Flocked) -> bool {
     // NFS locks no directories, so the file must be enough.
     retry_on_intr(|| flock(dir, FlockOperation::NonBlockingLockExclusive)) != Err(Errno::WOULDBLOCK)
 }
@@ -361,11 +362,42 @@ const PID_BYTES: usize = 15;
 /// More bytes than an owner writes.
 const BYTES_MAX: usize = 256;
 
-/// The lock belongs to the open file. The system releases it when the last descriptor is closed, however the
-/// process ends.
+/// An open file or directory that may be locked, and is unlocked when this is dropped.
+///
+/// The lock belongs to the open file, and the system ends it when the last descriptor is closed. That is not soon
+/// enough: while another thread starts a program, the new process has a copy of every descriptor.
+#[derive(Debug)]
+struct Flocked {
+    file: OwnedFd,
+    /// The process that unlocks it. A fork that drops its copy must not end the lock of its parent.
+    pid: Option<u32>,
+}
+
+impl Flocked {
+    fn new(file: OwnedFd) -> Flocked {
+        Flocked { file, pid: Some(process::id()) }
+    }
+}
+
+impl AsFd for Flocked {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+}
+
+impl Drop for Flocked {
+    fn drop(&mut self) {
+        if self.pid == Some(process::id()) {
+            // If this fails, the lock ends with the last descriptor.
+            retry_on_intr(|| flock(&self.file, FlockOperation::Unlock)).unwrap_or_default();
+        }
+    }
+}
+
+/// The lock of a file. The system releases it however the process ends.
 #[derive(Debug)]
 pub(crate) struct RealLock {
-    file: OwnedFd,
+    file: Flocked,
     signature: String,
 }
 
@@ -382,7 +414,7 @@ impl RealLock {
             Err(Errno::WOULDBLOCK) => Err(LockError::Held { pid: owner(&file) }),
             Err(Errno::NOLCK) => Err(LockError::Io(io::Error::new(io::ErrorKind::Unsupported, NO_LOCKS))),
             Err(errno) => Err(LockError::Io(errno.into())),
-            Ok(()) => Ok(RealLock { file, signature: signature() }),
+            Ok(()) => Ok(RealLock { file: Flocked::new(file), signature: signature() }),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What is appended to a log: a [`Batch`] of records, the key by which it is recognised when it is sent again, and the
 //! [`Ticket`] of an append that was not waited for.
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::error::Error;
@@ -121,7 +122,7 @@ pub struct Ack {
 /// A failure that no ticket has returned is returned by the next [`Log::sync`](crate::Log::sync) or
 /// [`Log::close`](crate::Log::close).
 ///
-/// With the feature `async` a ticket is also a future, for any runtime.
+/// With the feature `async` a ticket is also a future, for any runtime. Dropping a ticket never waits.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo};
@@ -135,7 +136,6 @@ pub struct Ack {
 /// assert_eq!(log.last().map(|id| id.get()), Some(100));
 /// # Ok::<(), rtrans::Error>(())
 /// ```
-#[derive(Debug)]
 #[must_use = "only the ticket reports whether this append failed"]
 pub struct Ticket {
     queued: Queued,
@@ -163,6 +163,15 @@ impl Ticket {
     /// As of [`Log::append`](crate::Log::append): [`Error::DiskFull`], [`Error::Poisoned`].
     pub fn wait(&self) -> Result<Appended, Error> {
         Ok(self.queued.appended(self.commit.claim(&self.queued)?))
+    }
+}
+
+impl fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ticket")
+            .field("id", &self.id())
+            .field("is_done", &self.is_done())
+            .finish_non_exhaustive()
     }
 }
 

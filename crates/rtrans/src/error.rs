@@ -29,12 +29,15 @@ pub enum Error {
          again, which checks what really reached the disk"
     )]
     Poisoned(#[source] Arc<io::Error>),
-    /// Another process, or another `Log` in this process, is writing to the directory.
-    #[error("{} writes to the log in {path}: one writer at a time", host::name_of_owner(*pid))]
+    /// Another process, or another handle in this process, writes the log or uses the consumer.
+    ///
+    /// A writer gets this too when it has lost its log to another one, or was handed over. That is final, and
+    /// [`Error::is_transient`] is false then.
+    #[error("{}", of_lock(*pid, path))]
     Locked {
         /// The writer's process id, if it is known. A writer in another container has none here.
         pid: Option<u32>,
-        /// The directory.
+        /// The directory of the log, or the file of the consumer.
         path: PathBuf,
     },
     /// The directory contains no log.
@@ -134,6 +137,15 @@ pub enum Error {
         /// The last record.
         last: Option<TransId>,
     },
+    /// A commit would move a consumer back. [`Consumer::reset`](crate::Consumer::reset) does that.
+    #[error("the consumer has committed {position} already, which is after {id}: reset it to move it back")]
+    #[non_exhaustive]
+    Backwards {
+        /// The record that was to be committed.
+        id: TransId,
+        /// The position of the consumer, which stays as it is.
+        position: TransId,
+    },
     /// The log was moved or removed while it was open, or another one has taken its place. A writer also gets
     /// this if another program has cut, overwritten, moved or removed a file that new records need.
     #[error("{path} was moved, removed, replaced or cut while the log was open: open the log again")]
@@ -202,7 +214,64 @@ impl fmt::Display for Corruption {
     }
 }
 
+/// What [`Error::Locked`] is about.
+///
+/// The fields of that variant are released and cannot grow, so the spelling of its path carries this. Paths compare
+/// equal whether or not they end with `/` or `/.`, and the root of a disk never ends with the latter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lock {
+    /// A log that has another writer for now. Its path gets a `/` if it would look like that of a consumer.
+    Log,
+    /// A consumer: `transid/NAME`.
+    Consumer,
+    /// A log that this writer has lost. Its path ends with `/.`.
+    Lost,
+}
+
+impl Lock {
+    fn of(path: &Path) -> Lock {
+        let bytes = path.as_os_str().as_encoded_bytes();
+        if bytes.ends_with(b"/.") {
+            Lock::Lost
+        } else if !bytes.ends_with(b"/") && path.parent().is_some_and(|dir| dir.ends_with("transid")) {
+            Lock::Consumer
+        } else {
+            Lock::Log
+        }
+    }
+}
+
+fn of_lock(pid: Option<u32>, path: &Path) -> String {
+    let (owner, shown) = (host::name_of_owner(pid), path.components().as_path().display());
+    match Lock::of(path) {
+        Lock::Log => format!("{owner} writes to the log in {shown}: one writer at a time"),
+        Lock::Consumer => {
+            let name = path.file_name().unwrap_or_default().display();
+            let dir = path.ancestors().nth(2).unwrap_or(path).display();
+            format!("the consumer {name} of the log in {dir} is in use: {owner} has it open")
+        }
+        Lock::Lost => format!(
+            "{owner} has taken over the log in {shown}: one writer at a time, so this one has stopped"
+        ),
+    }
+}
+
 impl Error {
+    /// Returns the error for a log that has another writer.
+    pub(crate) fn busy_log(pid: Option<u32>, dir: &Path) -> Error {
+        Error::Locked { pid, path: if Lock::of(dir) == Lock::Log { dir.to_owned() } else { dir.join("") } }
+    }
+
+    /// Returns the error for a consumer that is open elsewhere, by the path of its file.
+    pub(crate) fn busy_consumer(pid: Option<u32>, file: &Path) -> Error {
+        Error::Locked { pid, path: file.to_owned() }
+    }
+
+    /// Returns the error of a writer that has lost its log.
+    pub(crate) fn taken_over(pid: Option<u32>, dir: &Path) -> Error {
+        Error::Locked { pid, path: dir.join(".") }
+    }
+
     /// Marks a failed write or sync as final, because it is not known what reached the disk. Errors that left
     /// the log unchanged stay as they are.
     pub(crate) fn poison(self) -> Error {
@@ -237,7 +306,10 @@ impl Error {
 
     /// Returns true if the same call may succeed later without any action on this log.
     pub fn is_transient(&self) -> bool {
-        self.is_harmless() || matches!(self, Error::Full { .. } | Error::Locked { .. })
+        match self {
+            Error::Locked { path, .. } => Lock::of(path) != Lock::Lost,
+            _ => self.is_harmless() || matches!(self, Error::Full { .. }),
+        }
     }
 }
 
@@ -272,6 +344,23 @@ mod tests {
     #[derive(Debug, thiserror::Error)]
     #[error("writing the file")]
     struct Writing(#[source] io::Error);
+
+    #[test]
+    fn no_name_of_a_directory_or_a_consumer_changes_what_a_lock_is_about() {
+        for dir in
+            ["/log", "/log/", "/transid", "/transid/log", "/transid/LOCK", "/a/LOCK", "/a/b."].map(Path::new)
+        {
+            let file = dir.join("transid/LOCK");
+            for (error, expected, word, is_transient) in [
+                (Error::busy_log(None, dir), dir, "writes to", true),
+                (Error::busy_consumer(None, &file), &file, "in use", true),
+                (Error::taken_over(None, dir), dir, "taken over", false),
+            ] {
+                assert!(matches!(&error, Error::Locked { path, .. } if path == expected), "{error:?}");
+                assert!(error.to_string().contains(word) && error.is_transient() == is_transient, "{error}");
+            }
+        }
+    }
 
     #[test]
     fn the_system_s_own_error_is_among_the_causes() {

@@ -10,26 +10,34 @@
 //! 4. *Ended*: the leader returns the store, and wakes everybody who waits for the round. It also wakes one of those who
 //!    wait for the next round, to lead that. If only tickets wait, the log's own thread leads.
 //!
-//! The queue has the only lock. A round writes, syncs and wakes without it. Only `inspect` calls other code
-//! under the lock, and a log that is closed syncs `tail` that way.
+//! The queue has the only lock. A round writes, syncs and wakes without it, so that a future may take it.
+//!
+//! | Where | What |
+//! |---|---|
+//! | [`admission`] | how an entry gets into the open round, and waits for room |
+//! | [`reservation`] | work that needs the store for itself: trims, rollbacks, closing |
+//! | [`own_thread`] | the thread that leads the rounds of tickets, for as long as there are some |
 
+mod admission;
+mod own_thread;
 mod queue;
+mod reservation;
 mod round;
 mod unclaimed;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, Weak};
 
 use host::Clock;
 
 use crate::error::Error;
-use crate::format2::pool::BackgroundJobs;
+use crate::format2::jobs::BackgroundJobs;
 use crate::frame::Outgoing;
 pub(crate) use crate::group_commit::queue::{Entry, Queued};
 use crate::group_commit::queue::{Queue, Turn};
 use crate::group_commit::round::{Outcome, Signal};
 use crate::ids::TransId;
 use crate::metrics::{Metrics, Times};
-use crate::options::{Level, Options, WhenFull};
+use crate::options::{Level, Options};
 use crate::store::Store;
 use crate::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use crate::sync::{Condvar, Mutex, MutexGuard, thread};
@@ -45,10 +53,12 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The group commit of one log.
 #[derive(Debug)]
 pub(crate) struct Commit {
+    /// This one itself, for its thread.
+    this: Weak<Commit>,
     queue: Mutex<Queue>,
     /// Room has become free.
     room: Condvar,
-    /// How many callers wait for that. It changes under the queue's lock, so that a thread that makes room sees all of
+    /// How many threads and futures wait for that. It changes under the queue's lock, so that a thread that makes room sees all of
     /// them. Without it each round would pay for a system call that wakes nobody.
     room_waiters: AtomicUsize,
     /// As many callers have come as the gathering leader waits for.
@@ -75,8 +85,9 @@ impl Commit {
         clock: &Clock,
         tail: TailPage,
         jobs: BackgroundJobs,
-    ) -> Commit {
-        Commit {
+    ) -> Arc<Commit> {
+        Arc::new_cyclic(|this| Commit {
+            this: Weak::clone(this),
             queue: Mutex::new(Queue::new(store)),
             room: Condvar::new(),
             room_waiters: AtomicUsize::new(0),
@@ -90,38 +101,7 @@ impl Commit {
             syncs: Times::default(),
             wakes: Times::default(),
             moved: Signal::default(),
-        }
-    }
-
-    /// Puts an entry into the open round, and waits until it has reached its level.
-    pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(Queued, Level), Error> {
-        let mut queue = self.admit(&entry)?;
-        let queued = queue.push(&entry, &self.options);
-        let level = self.wait_in(queue, &queued)?;
-        Ok((queued, level))
-    }
-
-    /// Puts an entry into the open round, and returns at once.
-    pub(crate) fn put(&self, entry: Entry<'_>) -> Result<Queued, Error> {
-        let mut queue = self.admit(&entry)?;
-        let queued = queue.push(&entry, &self.options);
-        queue.tickets_need = queue.tickets_need.max(queued.needed);
-        // It is set and cleared under the lock.
-        if !self.is_pending.load(Ordering::Relaxed) {
-            self.is_pending.store(true, Ordering::Release);
-        }
-        // A leader that is at work chooses the next one itself.
-        let is_free = queue.is_free();
-        match &queue.commit_thread {
-            Some(commit_thread) if is_free => {
-                let commit_thread = commit_thread.clone();
-                drop(queue);
-                commit_thread.unpark();
-            }
-            None if is_free && !queue.full.is_empty() => self.lead(queue),
-            _ => self.join(queue),
-        }
-        Ok(queued)
+        })
     }
 
     /// Waits for the round of an entry.
@@ -150,10 +130,14 @@ impl Commit {
     /// Makes everything durable that was put in so far, and returns the last record of it. A failure that no ticket
     /// has claimed is returned instead, once.
     pub(crate) fn sync(&self) -> Result<Option<TransId>, Error> {
-        let synced = self.put_and_wait(Entry { level: Level::Disk, ..Entry::default() });
+        self.after_sync(self.put_and_wait(Entry::default()).map(|(queued, _)| queued))
+    }
+
+    /// Returns the result of a sync, from that of its empty entry.
+    pub(crate) fn after_sync(&self, synced: Result<Queued, Error>) -> Result<Option<TransId>, Error> {
         let all_written = self.expect_claimed();
-        let (queued, _) = synced?;
-        all_written.map(|()| TransId::new(queued.next.saturating_sub(1)))
+        let next = synced?.next;
+        all_written.map(|()| TransId::new(next.saturating_sub(1)))
     }
 
     /// Returns a failure that no ticket has claimed, once.
@@ -195,7 +179,11 @@ impl Commit {
             has_slept = true;
             // Without an outcome, the last leader has woken this thread to lead the round.
             if queued.round.outcome.get().is_none() {
-                self.lead_or_join(self.queue());
+                let queue = self.queue();
+                // A thread may also wake for no reason, while its round is under way or just ending.
+                if Arc::ptr_eq(&queue.round, &queued.round) {
+                    self.lead_or_join(queue);
+                }
             }
         }
     }
@@ -205,102 +193,11 @@ impl Commit {
         if level < Level::Disk && (!self.is_pending.load(Ordering::Acquire) || self.failure().is_some()) {
             return Ok(());
         }
-        self.put_and_wait(Entry { level, ..Entry::default() }).map(|_| ())
-    }
-
-    /// Calls `work` with the store, after everything that was put in before has been written, and before another entry is
-    /// accepted.
-    pub(crate) fn with_store<T>(
-        &self,
-        work: impl FnOnce(&mut Store) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let mut queue = self.wait_for_rest();
-        queue.turn = Turn::Exclusive;
-        if !queue.is_idle() {
-            self.round(queue);
-            queue = self.queue();
+        match self.put_and_wait(Entry { level, ..Entry::default() }) {
+            // The log was closed meanwhile, which has made its records readable.
+            Err(Error::Closed) if level < Level::Disk => Ok(()),
+            flushed => flushed.map(drop),
         }
-        let mut has_moved = false;
-        let done = match (queue.failure.clone(), queue.store.take()) {
-            (None, Some(mut store)) => {
-                drop(queue);
-                let before = store.next();
-                let done = self.expect_intact(&store, Level::Os).and_then(|()| work(&mut store));
-                has_moved = store.next() != before;
-                let jobs = store.take_jobs();
-                // The tail shows this work before any later write.
-                self.write_tail(&store.tail(), done.as_ref().err());
-                self.jobs.put(jobs);
-                queue = self.queue();
-                (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
-                queue.store = Some(store);
-                done
-            }
-            (failure, store) => {
-                queue.store = store;
-                Err(failure.unwrap_or(Error::Closed))
-            }
-        };
-        // The work has several steps. A step that got no file handle may leave the earlier ones done, so the error
-        // must not look like the harmless one of an append, after which the log is as before.
-        let done = done.map_err(|error| match error {
-            Error::NoHandles(error) => Error::Io(error),
-            other => other,
-        });
-        if let Some(error) =
-            done.as_ref().err().map(|error| error.clone().poison()).filter(Error::ends_writing)
-        {
-            queue.failure.get_or_insert(error);
-        }
-        queue.renumber();
-        queue.turn = Turn::Free;
-        queue.exclusive_waiters -= 1;
-        self.hand_over(queue);
-        if has_moved {
-            self.moved.notify_all();
-        }
-        self.wake_room_waiters();
-        done
-    }
-
-    /// Calls `inspect` with the store between two rounds, also after a failure.
-    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Store) -> T) -> Result<T, Error> {
-        let mut queue = self.wait_for_rest();
-        queue.exclusive_waiters -= 1;
-        let inspected = queue.store.as_ref().map(inspect);
-        self.hand_over(queue);
-        inspected.ok_or(Error::Closed)
-    }
-
-    /// Makes everything durable and closes the queue, in one step: otherwise a record could be acknowledged after the
-    /// mark of a clean end was made.
-    pub(crate) fn finish(&self) -> Result<(), Error> {
-        self.with_store(|store| {
-            store.finish()?;
-            self.queue().failure.get_or_insert(Error::Closed);
-            Ok(())
-        })
-    }
-
-    /// Accepts nothing from now on, and ends the log's threads.
-    pub(crate) fn close(&self) {
-        let mut queue = self.queue();
-        queue.failure.get_or_insert(Error::Closed);
-        queue.is_closed = true;
-        let commit_thread = queue.commit_thread.take();
-        drop(queue);
-        if let Some(commit_thread) = commit_thread {
-            commit_thread.unpark();
-        }
-        self.tail.leave();
-        self.jobs.stop();
-        self.moved.end();
-    }
-
-    /// Notes in `tail` that the log was closed and ends here.
-    pub(crate) fn write_clean_end(&self) {
-        // Without the note the next start takes longer, and finds the same.
-        drop(self.inspect(|store| self.tail.write_durably(&Tail { is_clean: true, ..store.tail() })));
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -313,57 +210,14 @@ impl Commit {
         self.queue().failure.clone()
     }
 
-    /// Waits until no round is under way, before the next one begins. The caller counts itself out again.
-    fn wait_for_rest(&self) -> MutexGuard<'_, Queue> {
-        let mut queue = self.queue();
-        queue.exclusive_waiters += 1;
-        while !queue.is_at_rest() {
-            queue = self.idle.wait(queue).unwrap_or_else(PoisonError::into_inner);
-        }
-        queue
+    /// Returns the error of [`Commit::failure`], if there is one.
+    pub(crate) fn expect_open(&self) -> Result<(), Error> {
+        self.failure().map_or(Ok(()), Err)
     }
 
-    /// Wakes the callers that wait for room.
-    fn wake_room_waiters(&self) {
-        if self.room_waiters.load(Ordering::Relaxed) > 0 {
-            self.room.notify_all();
-        }
-    }
-
-    /// Locks the queue when there is room for the entry, and checks the entry's conditions.
-    fn admit(&self, entry: &Entry<'_>) -> Result<MutexGuard<'_, Queue>, Error> {
-        let len: usize = entry.records.iter().map(|record| Outgoing::bytes_of(record.payload.len())).sum();
-        let mut queue = self.queue();
-        loop {
-            if let Some(failure) = &queue.failure {
-                return Err(failure.clone());
-            }
-            let is_reserved = queue.turn == Turn::Exclusive;
-            let bytes_max = self.options.in_flight_bytes_max;
-            // An entry that is larger than the limit is accepted when nothing else is in flight.
-            let has_room = queue.bytes == 0 || queue.bytes.saturating_add(len) <= bytes_max;
-            if has_room && !is_reserved {
-                break;
-            }
-            if !is_reserved && self.options.when_full == WhenFull::Refuse {
-                return Err(Error::Full { in_flight_bytes_max: bytes_max as u64 });
-            }
-            if queue.is_free() && queue.commit_thread.is_none() {
-                self.lead(queue);
-                queue = self.queue();
-            } else {
-                self.room_waiters.fetch_add(1, Ordering::Relaxed);
-                queue = self.room.wait(queue).unwrap_or_else(PoisonError::into_inner);
-                self.room_waiters.fetch_sub(1, Ordering::Relaxed);
-            }
-        }
-        if entry.epoch.is_some_and(|epoch| epoch < queue.epoch) {
-            return Err(Error::Fenced { epoch: queue.epoch });
-        }
-        if let Some(expected) = entry.expect_last {
-            queue.expect_last(expected)?;
-        }
-        Ok(queue)
+    /// Returns why no more records will become readable. It takes no lock while they still may.
+    pub(crate) fn end(&self) -> Option<Error> {
+        self.moved.is_ended().then(|| self.failure()).flatten()
     }
 
     /// Leads one round, and wakes the leader of the next one.
@@ -399,6 +253,7 @@ impl Commit {
         let (outgoing, round, level, waiters) = queue.take();
         let failure = queue.failure.clone();
         drop(queue);
+        let is_open = failure.is_none();
         let mut error = failure.or_else(|| self.expect_intact(&store, level).err());
         let mut synced = None;
         let before = store.next();
@@ -420,10 +275,12 @@ impl Commit {
         }
         let upto = if error.as_ref().is_none_or(Error::is_harmless) { store.next() } else { 0 };
         let has_moved = store.next() != before;
-        // After the sync, so that the tail never promises too much.
-        self.write_tail(&store.tail_after_round(), error.as_ref());
-        // Before the store is returned: a caller that closes the log waits for the store, and then ends the jobs.
-        self.jobs.put(store.take_jobs());
+        if is_open {
+            // After the sync, so that the tail never promises too much.
+            self.write_tail(&store.tail_after_round(), error.as_ref());
+            // Before the store is returned: a caller that closes the log waits for the store, and then for the jobs.
+            self.jobs.put(store.take_jobs());
+        }
         let error = error.map(Error::poison);
         let mut queue = self.queue();
         queue.metrics.sync_waiters += synced.map_or(0, |_| waiters.len() as u64);
@@ -435,7 +292,12 @@ impl Commit {
             // Cleared only when the records can be read: the callers that put them in look for them.
             self.is_pending.store(!queue.is_empty(), Ordering::Release);
         }
+        let has_ended = queue.failure.is_some();
         drop(queue);
+        if has_ended {
+            // Before the callers learn of the failure, so that their next read finds it too.
+            self.moved.end();
+        }
         let claim = later.as_ref().and_then(|(_, _, claim)| *claim);
         let outcome = Outcome { level, upto, error, claim, ended_at: self.clock.monotonic() };
         if let Some((round, waiters, _)) = later {
@@ -493,24 +355,5 @@ impl Commit {
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Leads the rounds of tickets in this thread, until the log is closed.
-    pub(crate) fn serve(&self) {
-        let scheduling = self.options.scheduling.apply_here();
-        loop {
-            let mut queue = self.queue();
-            queue.metrics.scheduling = scheduling;
-            if queue.is_closed {
-                return;
-            }
-            if queue.has_tickets() && queue.is_free() {
-                self.lead(queue);
-                continue;
-            }
-            queue.commit_thread.get_or_insert_with(thread::current);
-            drop(queue);
-            thread::park();
-        }
     }
 }

@@ -25,12 +25,23 @@
 //! }
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Features
+//!
+//! - `async` adds futures for any runtime. A [`Ticket`] is a future, and a [`Follow`] is a stream. `Log::enqueue`,
+//!   `Log::sync_async`, `Log::close_async`, `Consumer::batch` and `Consumer::save` wait without blocking.
+//! - `serde` serialises ids, records and reports.
+//!
+//! No future waits for a sync in the thread that polls it, except with [`Threads::None`], where callers do all the work.
+//! Records are read in that thread, usually from the page cache.
 
 mod append;
 mod bytes;
 mod codec;
 mod control;
 pub mod doctor;
+#[cfg(feature = "async")]
+mod errand;
 mod error;
 mod format1;
 mod format2;
@@ -41,6 +52,7 @@ mod ids;
 mod log;
 mod maintenance;
 mod metrics;
+mod name_locks;
 mod names;
 mod options;
 mod ownership;
@@ -54,8 +66,9 @@ mod tail_page;
 mod timelines;
 mod unshare;
 mod witness;
+mod worker;
 
-pub use host::Scheduling;
+pub use host::{Clock, Disk, Scheduling, TimeSource};
 
 pub use append::{Ack, AppendKey, Appended, Batch, KeyedAppend, Ticket};
 pub use codec::Codec;

@@ -1,18 +1,21 @@
 //! `Log`: the handle of the one writer. It passes appends to the group commit, and reads to the reader.
 
+use std::fmt;
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
-use host::{Clock, DirLock, Disk, if_there};
+use host::{Clock, Disk, if_there};
 
 use crate::append::{Ack, Appended, Batch, KeyedAppend, Ticket};
 use crate::bytes::micros_of;
 use crate::control::{Control, Position};
+#[cfg(feature = "async")]
+use crate::errand::{self, Errand};
 use crate::error::Error;
 use crate::format2;
-use crate::format2::pool::{self, BackgroundJobs};
+use crate::format2::jobs::BackgroundJobs;
 use crate::frame::Unframed;
 use crate::group_commit::{Commit, Entry};
 use crate::ids::{TransId, TypeNo};
@@ -29,7 +32,7 @@ use crate::read::record::Record;
 use crate::read::scan::{Batches, Scan, ScanRev};
 use crate::recovery::Recovery;
 use crate::store::{Format1, adopt_positions};
-use crate::sync::thread;
+use crate::sync::Mutex;
 use crate::tail_page::{self, TailPage};
 use crate::timelines::Fork;
 use crate::unshare::unshare;
@@ -52,18 +55,17 @@ use crate::unshare::unshare;
 /// }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Log {
     pub(crate) inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
 pub(crate) struct Inner {
     reader: Reader,
     pub(crate) commit: Arc<Commit>,
     recovery: Recovery,
-    threads: Mutex<Vec<thread::JoinHandle<()>>>,
-    _lock: Arc<DirLock>,
+    /// Held while the log is being closed, so that a second caller does not return before the first is done.
+    closing: Mutex<()>,
 }
 
 impl Log {
@@ -99,7 +101,7 @@ impl Log {
 
     fn open_as(disk: &Disk, clock: &Clock, options: Options, may_follow: bool) -> Result<Log, Error> {
         options.validate()?;
-        let lock = Arc::new(ownership::lock(disk)?);
+        let lock = ownership::lock(disk)?;
         if !may_follow && ownership::is_follower(disk)? {
             return Err(Error::Follower { path: disk.root().to_owned() });
         }
@@ -109,8 +111,8 @@ impl Log {
         // Without what it says of the end, a torn write would be kept as damage: a file that cannot be read ends the
         // start.
         let tail = tail_page::try_read(disk)?;
-        let ownership = Ownership::new(disk, &lock);
-        let (mut store, segments, mut recovery, jobs) = match parameters.format_version {
+        let ownership = Ownership::new(disk, lock);
+        let (mut store, segments, mut recovery, pool) = match parameters.format_version {
             1 => Format1::open(disk, &parameters, tail, options.threads, ownership)?,
             _ => format2::writer::open(disk, clock, &parameters, tail, options.threads, ownership)?,
         };
@@ -121,26 +123,15 @@ impl Log {
         // know what was durable, in a new log too.
         tail.rewrite(&store.tail())?;
         disk.sync_dir(Path::new(""))?;
-        let mut threads = Vec::new();
-        let jobs = match (jobs, options.threads) {
-            (None, _) => BackgroundJobs::Nowhere,
-            (Some(pool), Threads::None) => BackgroundJobs::Inline(pool),
-            (Some(pool), Threads::Own) => {
-                let (jobs, receiver) = BackgroundJobs::for_thread(&pool);
-                let scheduling = options.scheduling;
-                threads.push(spawn("rtrans-jobs", move || pool::serve(&pool, &receiver, scheduling))?);
-                jobs
-            }
-        };
-        jobs.put(store.take_jobs());
-        let commit = Arc::new(Commit::new(store, options, clock, tail, jobs));
+        let (jobs, first_jobs) = (BackgroundJobs::new(pool, &options), store.take_jobs());
+        let commit = Commit::new(store, options, clock, tail, jobs.clone());
         if commit.options.threads == Threads::Own {
-            let commit = Arc::clone(&commit);
-            threads.push(spawn("rtrans-commit", move || commit.serve())?);
+            commit.try_thread()?;
         }
-        let reader = Reader { segments, parameters, source: Source::Commit(Arc::clone(&commit)) };
-        let inner = Inner { reader, commit, recovery, threads: Mutex::new(threads), _lock: lock };
-        Ok(Log { inner: Arc::new(inner) })
+        // This comes after all that can fail, so that no job writes to a log that is no longer locked.
+        jobs.put(first_jobs);
+        let reader = Reader::new(segments, parameters, Source::Commit(Arc::clone(&commit)));
+        Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closing: Mutex::new(()) }) })
     }
 
     /// Returns what was found and repaired when the log was opened.
@@ -174,6 +165,9 @@ impl Log {
 
     /// Appends a record at the level of the options without waiting for it. Many of them become one write.
     ///
+    /// It waits only for room in a full queue, and for a rollback or a fence that is under way. A task that must never
+    /// block uses `enqueue`, of the feature `async`.
+    ///
     /// # Errors
     /// As of [`Log::append`], here or from the ticket.
     pub fn append_async(&self, type_no: TypeNo, bytes: &[u8]) -> Result<Ticket, Error> {
@@ -189,16 +183,41 @@ impl Log {
     /// # Errors
     /// As of [`Log::append`], and [`Error::Conflict`] or [`Error::Fenced`] if a condition of the batch does not hold.
     pub fn append_batch(&self, batch: &Batch<'_>) -> Result<Appended, Error> {
-        let (queued, reached) = self.put(batch, Commit::put_and_wait)?;
+        let controls = self.controls_of(batch)?;
+        let (queued, reached) = self.inner.commit.put_and_wait(self.entry_of(batch, &controls)?)?;
         Ok(queued.appended(reached))
     }
 
-    /// Appends records in one step without waiting for them.
+    /// Appends records in one step without waiting for them, as [`Log::append_async`] does with one.
     ///
     /// # Errors
     /// As of [`Log::append_batch`], here or from the ticket.
     pub fn append_batch_async(&self, batch: &Batch<'_>) -> Result<Ticket, Error> {
-        Ok(Ticket::new(self.put(batch, Commit::put)?, &self.inner.commit))
+        let controls = self.controls_of(batch)?;
+        let queued = self.inner.commit.put(self.entry_of(batch, &controls)?)?;
+        Ok(Ticket::new(queued, &self.inner.commit))
+    }
+
+    /// Like [`Log::append_batch_async`], but waits for room without blocking its thread. If the future is dropped before
+    /// it is ready, nothing was appended.
+    ///
+    /// ```
+    /// # use rtrans::{Batch, Error, Log, TypeNo};
+    /// # async fn example(log: &Log) -> Result<(), Error> {
+    /// let ticket = log.enqueue(&Batch::new().push(TypeNo(1), b"order")).await?;
+    /// ticket.await?; // durable now
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As of [`Log::append_batch`], here or from the ticket.
+    #[cfg(feature = "async")]
+    pub async fn enqueue(&self, batch: &Batch<'_>) -> Result<Ticket, Error> {
+        let (commit, controls) = (&self.inner.commit, self.controls_of(batch)?);
+        let entry = self.entry_of(batch, &controls)?;
+        let queued = std::future::poll_fn(|context| commit.poll_put(entry, context.waker())).await?;
+        Ok(Ticket::new(queued, commit))
     }
 
     /// Appends a record if `last` is the last record of the log, see [`Batch::expect_last`].
@@ -220,7 +239,22 @@ impl Log {
         self.inner.commit.sync()
     }
 
-    /// Returns the reader, which can be cloned and used after the log is closed.
+    /// Like [`Log::sync`], but does not block its thread.
+    ///
+    /// # Errors
+    /// As of [`Log::sync`].
+    #[cfg(feature = "async")]
+    pub async fn sync_async(&self) -> Result<Option<TransId>, Error> {
+        let commit = &self.inner.commit;
+        let synced = async {
+            let queued =
+                std::future::poll_fn(|context| commit.poll_put(Entry::default(), context.waker())).await?;
+            Ticket::new(queued.clone(), commit).await.map(|_| queued)
+        };
+        commit.after_sync(synced.await)
+    }
+
+    /// Returns the reader, which can be cloned. After the log is closed, it still reads the records up to there.
     pub fn reader(&self) -> &Reader {
         &self.inner.reader
     }
@@ -293,7 +327,8 @@ impl Log {
     /// Opens the consumer with this name. Its commits are part of the group commits.
     ///
     /// # Errors
-    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`].
+    /// [`Error::Locked`] while the consumer is open elsewhere, in any process; [`Error::BadName`]; that of
+    /// [`Log::failure`].
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
         self.inner.reader.consumer(name)
     }
@@ -301,36 +336,37 @@ impl Log {
     /// Returns the position in another log that [`Batch::position`] stored under this name.
     ///
     /// # Errors
-    /// [`Error::BadName`].
+    /// [`Error::BadName`]; that of [`Log::failure`].
     pub fn position(&self, name: &str) -> Result<Option<TransId>, Error> {
         let name = ConsumerName::new(name)?;
-        let position = self.inner.commit.inspect(|store| store.state().elsewhere.get(&name).copied())?;
+        let position = self.inner.commit.ask(|store| store.state().elsewhere.get(&name).copied())?;
         Ok(position.and_then(|position| TransId::new(position.transid)))
     }
 
     /// Turns a copy of another log into a log of its own, so that programs can append to it.
     ///
     /// # Errors
-    /// If that cannot be stored.
+    /// If that cannot be stored; that of [`Log::failure`].
     pub fn take_back(&self) -> Result<(), Error> {
+        self.inner.commit.expect_open()?;
         ownership::take_back(self.disk())
     }
 
     /// Returns a new number for [`Batch::timeline`].
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// That of [`Log::failure`].
     pub fn new_timeline(&self) -> Result<u64, Error> {
         let now = micros_of(self.inner.commit.clock.wall());
-        self.inner.commit.inspect(|store| store.state().timelines.next(now))
+        self.inner.commit.ask(|store| store.state().timelines.next(now))
     }
 
     /// Returns the last appends that had a key, in order: some thousand of them.
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// That of [`Log::failure`].
     pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
-        self.inner.commit.inspect(|store| store.state().keys.iter().copied().collect())
+        self.inner.commit.ask(|store| store.state().keys.iter().copied().collect())
     }
 
     /// Returns the counters of the log since it was opened.
@@ -343,8 +379,11 @@ impl Log {
         self.inner.commit.failure()
     }
 
-    /// Makes all records durable and closes the log, so that another process can open it. Clones of the handle cannot
-    /// append any more.
+    /// Makes all records durable and closes the log. A log that has failed is closed too.
+    ///
+    /// When this returns, the directory and the names of its consumers can be opened again, in any process. Clones of
+    /// the handle and old consumers can write nothing. Followers and consumers get the records that are left, and then
+    /// [`Error::Closed`] or the failure.
     ///
     /// Dropping the last clone does the same, but reports no error.
     ///
@@ -353,6 +392,19 @@ impl Log {
     /// its failure.
     pub fn close(self) -> Result<(), Error> {
         self.inner.close()
+    }
+
+    /// Like [`Log::close`], but does not block its thread. Once it was polled, the log is closed even if the future is
+    /// dropped.
+    ///
+    /// # Errors
+    /// As of [`Log::close`].
+    #[cfg(feature = "async")]
+    pub async fn close_async(self) -> Result<(), Error> {
+        if self.inner.commit.options.threads == Threads::None {
+            return self.close();
+        }
+        Errand::start(&errand::worker(), move || self.close()).await
     }
 
     pub(crate) fn disk(&self) -> &Disk {
@@ -381,21 +433,23 @@ impl Log {
         if sum > bytes_max {
             return Err(Error::TooLarge { bytes: sum, bytes_max });
         }
-        Ok(Entry { records, controls, level: level.max(Level::Os), expect_last: None, epoch: None })
+        Ok(Entry { records, controls, level: level.max(Level::Os), ..Entry::default() })
     }
 
-    /// Puts a batch into the group commit, by one of its two functions for that.
-    fn put<T>(&self, batch: &Batch<'_>, put: fn(&Commit, Entry<'_>) -> Result<T, Error>) -> Result<T, Error> {
+    fn entry_of<'a>(&self, batch: &'a Batch<'a>, controls: &'a [Control]) -> Result<Entry<'a>, Error> {
+        let level = batch.level.unwrap_or(self.inner.commit.options.level);
+        let entry = self.entry(&batch.records, controls, level)?;
+        Ok(Entry { expect_last: batch.expect_last, epoch: batch.epoch, ..entry })
+    }
+
+    /// Returns what a batch stores besides its records.
+    fn controls_of(&self, batch: &Batch<'_>) -> Result<Vec<Control>, Error> {
         let mut controls = Vec::new();
-        if !batch.positions.is_empty() {
+        for (name, id) in &batch.positions {
             self.expect_controls()?;
-            let known = self.inner.commit.inspect(|store| store.state().elsewhere.clone())?;
-            for (name, id) in &batch.positions {
-                let name = ConsumerName::new(name)?;
-                let generation = known.get(&name).map_or(0, |position| position.generation).saturating_add(1);
-                let position = Position { transid: id.get(), generation, ..Position::default() };
-                controls.push(Control::Elsewhere { name, position });
-            }
+            // It gets its generation when it is written.
+            let position = Position { transid: id.get(), ..Position::default() };
+            controls.push(Control::Elsewhere { name: ConsumerName::new(name)?, position });
         }
         let count = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
         if let Some(key) = batch.key.filter(|_| count > 0 && self.parameters().format_version > 1) {
@@ -405,33 +459,27 @@ impl Log {
         if let Some(timeline) = batch.timeline.filter(|_| self.parameters().format_version > 1) {
             controls.push(Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
         }
-        let level = batch.level.unwrap_or(self.inner.commit.options.level);
-        let entry = self.entry(&batch.records, &controls, level)?;
-        put(&self.inner.commit, Entry { expect_last: batch.expect_last, epoch: batch.epoch, ..entry })
+        Ok(controls)
+    }
+}
+
+impl fmt::Debug for Log {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.reader.describe(&mut f.debug_struct("Log")).field("failure", &self.failure()).finish()
     }
 }
 
 impl Inner {
     fn close(&self) -> Result<(), Error> {
-        let flushed = match self.commit.failure() {
-            Some(Error::Closed) => return Ok(()),
-            Some(failure) => Err(failure),
-            None => {
-                let flushed = self.commit.flush(Level::Disk);
-                let finished = self.commit.finish();
-                flushed.and(finished)
-            }
-        };
-        if flushed.is_ok() {
-            self.commit.write_clean_end();
+        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Error::Closed) = self.commit.failure() {
+            return Ok(());
         }
+        let finished = self.commit.finish();
+        // The names come first, so that whoever gets the directory finds them free.
+        self.reader.names.close();
         self.commit.close();
-        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
-        for thread in threads {
-            // A thread that panicked has done no harm that is not found at the next start.
-            drop(thread.join());
-        }
-        flushed.and(self.commit.expect_claimed())
+        finished.and(self.commit.expect_claimed())
     }
 }
 
@@ -439,10 +487,6 @@ impl Drop for Inner {
     fn drop(&mut self) {
         drop(self.close());
     }
-}
-
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<thread::JoinHandle<()>, Error> {
-    Ok(thread::Builder::new().name(name.to_owned()).spawn(work)?)
 }
 
 /// The parameters of the log that is there, or of the one that is created now.

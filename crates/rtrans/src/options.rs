@@ -53,11 +53,12 @@ pub enum WhenFull {
 /// Which threads prepare files, write the indexes of full ones, and commit the records of tickets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Threads {
-    /// Two threads that belong to the log. Up to three more read files while the log is opened, one fewer than there
-    /// are cores.
+    /// Two threads that belong to the log. Each is started when there is work for it, and ends after a tenth of a second
+    /// without any. Up to three more read files while the log is opened, one fewer than there are cores.
     #[default]
     Own,
-    /// Those of the callers: nothing happens between two calls, so simulations can be repeated.
+    /// Those of the callers: nothing happens between two calls, so simulations can be repeated. A future does its work
+    /// when it is polled, and blocks meanwhile.
     None,
 }
 

@@ -1,7 +1,6 @@
 //! Who may write to a log: the process that holds its lock, unless the log follows that of another machine.
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::path::Path;
 
 use host::{DirLock, Disk, LockError, Lost, if_there};
 
@@ -9,17 +8,21 @@ use crate::error::Error;
 use crate::parameters::{METADATA, METADATA_BYTES};
 use crate::witness::{Scrutiny, replaced};
 
-/// The lock of a log's directory. It ends with the log, even if there are still readers. After that, every check
-/// succeeds.
-#[derive(Clone, Debug)]
+/// The lock of a log's directory. It ends with [`Ownership::release`], or when this is dropped.
+#[derive(Debug)]
 pub(crate) struct Ownership {
-    lock: Weak<DirLock>,
+    lock: Option<DirLock>,
     disk: Disk,
 }
 
 impl Ownership {
-    pub(crate) fn new(disk: &Disk, lock: &Arc<DirLock>) -> Ownership {
-        Ownership { lock: Arc::downgrade(lock), disk: disk.clone() }
+    pub(crate) fn new(disk: &Disk, lock: DirLock) -> Ownership {
+        Ownership { lock: Some(lock), disk: disk.clone() }
+    }
+
+    /// Unlocks the directory. Every later check fails.
+    pub(crate) fn release(&mut self) {
+        self.lock = None;
     }
 
     /// Checks the log before a commit writes, which could damage the data of another writer. Returns how closely
@@ -28,7 +31,7 @@ impl Ownership {
     /// # Errors
     /// [`Error::Replaced`] and [`Error::Locked`]: nothing may be written or acknowledged any more.
     pub(crate) fn expect(&self) -> Result<Scrutiny, Error> {
-        if self.check(DirLock::look)? == Some(false) {
+        if !self.check(DirLock::look)? {
             return Ok(Scrutiny::Length);
         }
         // No record can be read without the parameters.
@@ -42,23 +45,26 @@ impl Ownership {
     /// # Errors
     /// Those of [`Ownership::expect`].
     pub(crate) fn expect_still(&self) -> Result<(), Error> {
-        self.check(DirLock::look_ahead).map(drop)
+        self.check(DirLock::look_ahead)
     }
 
     /// Sets the directory whose files are written from now on.
     pub(crate) fn follow(&self, dir: &Path) {
-        if let Some(lock) = self.lock.upgrade() {
+        if let Some(lock) = &self.lock {
             lock.follow(dir);
         }
     }
 
-    fn check<T>(&self, question: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<Option<T>, Error> {
-        let Some(lock) = self.lock.upgrade() else { return Ok(None) };
-        question(&lock).map(Some).map_err(|lost| match lost {
+    fn check<T>(&self, question: impl Fn(&DirLock) -> Result<T, Lost>) -> Result<T, Error> {
+        question(self.lock.as_ref().ok_or(Error::Closed)?).map_err(|lost| self.error_of(lost).unclean())
+    }
+
+    fn error_of(&self, lost: Lost) -> Error {
+        match lost {
             Lost::Moved => Error::Replaced { path: self.disk.root().to_owned() },
-            Lost::Taken { pid } => Error::Locked { pid, path: self.disk.root().to_owned() },
-            Lost::Io(error) => Error::from(error).unclean(),
-        })
+            Lost::Taken { pid } => Error::taken_over(pid, self.disk.root()),
+            Lost::Io(error) => error.into(),
+        }
     }
 }
 
@@ -72,15 +78,10 @@ const TEXT: &[u8] = b"another machine has taken this log over: `loghold log repl
 
 /// Locks a log for its one writer.
 pub(crate) fn lock(disk: &Disk) -> Result<DirLock, Error> {
-    disk.lock_tree(Path::new(LOCK)).map_err(|error| locked(error, disk.root().to_owned()))
-}
-
-/// Returns the error for a lock that could not be taken.
-pub(crate) fn locked(error: LockError, path: PathBuf) -> Error {
-    match error {
-        LockError::Held { pid } => Error::Locked { pid, path },
+    disk.lock_tree(Path::new(LOCK)).map_err(|error| match error {
+        LockError::Held { pid } => Error::busy_log(pid, disk.root()),
         LockError::Io(error) => error.into(),
-    }
+    })
 }
 
 pub(crate) fn is_follower(disk: &Disk) -> Result<bool, Error> {

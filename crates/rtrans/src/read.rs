@@ -1,9 +1,12 @@
 //! Reading a log: by id, in order, as a follower, and as a consumer that remembers its position.
 
 pub(crate) mod beginnings;
+mod bookmark;
 pub(crate) mod consumer;
 pub(crate) mod follow;
 mod history;
+#[cfg(feature = "async")]
+mod lookout;
 pub(crate) mod positions;
 pub(crate) mod read_only;
 pub(crate) mod reader;

@@ -116,6 +116,13 @@ impl Store {
         Ok(())
     }
 
+    pub(crate) fn ownership(&mut self) -> &mut Ownership {
+        match self {
+            Store::Format1(one) => &mut one.ownership,
+            Store::Format2(writer) => &mut writer.ownership,
+        }
+    }
+
     /// Returns the id of the next record.
     pub(crate) fn next(&self) -> u64 {
         match self {

@@ -366,9 +366,9 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "one flag that ends a follower, set once",
     },
     Allowed {
-        file: "crates/rtrans/src/group_commit/round.rs",
-        kinds: &[Locks],
-        reason: "the outcome of a group commit, and who is woken by it",
+        file: "crates/rtrans/src/group_commit/",
+        kinds: &[Locks, Spawns],
+        reason: "the group commit's parts under its lock, who is woken by a round, and the thread for tickets",
     },
     Allowed {
         file: "crates/rtrans/src/format1/handles.rs",
@@ -407,8 +407,23 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/rtrans/src/log.rs",
+        kinds: &[Locks],
+        reason: "a second caller that closes the log waits for the first",
+    },
+    Allowed {
+        file: "crates/rtrans/src/worker.rs",
         kinds: &[Locks, Spawns],
-        reason: "the two threads of a log, joined when it is closed",
+        reason: "a queue of tasks, and its thread, which ends when it is empty",
+    },
+    Allowed {
+        file: "crates/rtrans/src/errand.rs",
+        kinds: &[Locks],
+        reason: "the result of a task, passed from its thread to a future",
+    },
+    Allowed {
+        file: "crates/rtrans/src/name_locks.rs",
+        kinds: &[Locks],
+        reason: "the locks of consumers, which closing the log takes away from them",
     },
     Allowed {
         file: "crates/rtrans/src/tail_page.rs",

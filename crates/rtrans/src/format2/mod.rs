@@ -4,6 +4,7 @@
 mod audit;
 mod batch;
 mod index_file;
+pub(crate) mod jobs;
 pub(crate) mod pool;
 mod recover;
 mod segment;

@@ -3,10 +3,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
-use host::{Disk, File, Kind, Scheduling, if_there};
+use host::{Disk, File, Kind, if_there};
 
 use crate::error::Error;
 use crate::format2::index_file::{self, IndexFile, index_path};
@@ -125,6 +124,11 @@ impl SegmentPool {
     /// Returns true if the next file is ready.
     pub(crate) fn is_prepared(&self, number: u64) -> bool {
         self.stock(|stock| stock.spare.as_ref().is_some_and(|(spare, _)| *spare == number))
+    }
+
+    /// Ends the job that prepares a file as soon as possible: the rest of the file is not filled with zeros.
+    pub(super) fn hurry(&self) {
+        self.stock(|stock| stock.is_urgent = true);
     }
 
     /// Does a job. A failure does no harm, and the job is tried again when it is next requested.
@@ -326,57 +330,5 @@ impl SegmentPool {
 
     fn stock<T>(&self, change: impl FnOnce(&mut Stock) -> T) -> T {
         change(&mut self.stock.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
-/// The length of the queue. A job that finds it full is dropped: a later look finds the work undone.
-const JOBS_MAX: usize = 1024;
-
-/// Where jobs go.
-#[derive(Clone, Debug)]
-pub(crate) enum BackgroundJobs {
-    /// Format 1 has no jobs.
-    Nowhere,
-    /// Done by the thread that puts them.
-    Inline(Arc<SegmentPool>),
-    /// Done by a thread.
-    Thread(Arc<SegmentPool>, SyncSender<Option<BackgroundJob>>),
-}
-
-impl BackgroundJobs {
-    /// Returns a queue of jobs, and its other end for the thread that runs [`serve`].
-    pub(crate) fn for_thread(pool: &Arc<SegmentPool>) -> (BackgroundJobs, Receiver<Option<BackgroundJob>>) {
-        let (sender, receiver) = sync_channel(JOBS_MAX);
-        (BackgroundJobs::Thread(Arc::clone(pool), sender), receiver)
-    }
-
-    pub(crate) fn put(&self, jobs: Vec<BackgroundJob>) {
-        for job in jobs {
-            match self {
-                BackgroundJobs::Nowhere => {}
-                // No acknowledged record needs a job. A later look finds a failed one undone.
-                BackgroundJobs::Inline(pool) => drop(pool.run_job(job)),
-                BackgroundJobs::Thread(_, sender) => drop(sender.try_send(Some(job))),
-            }
-        }
-    }
-
-    /// Ends the thread after the jobs that were put before.
-    pub(crate) fn stop(&self) {
-        if let BackgroundJobs::Thread(pool, sender) = self {
-            // The rest of a file that is being prepared is not filled with zeros.
-            pool.stock(|stock| stock.is_urgent = true);
-            // This fails only if the thread has ended already.
-            drop(sender.send(None));
-        }
-    }
-}
-
-/// Does jobs until [`BackgroundJobs::stop`] is called.
-pub(crate) fn serve(pool: &SegmentPool, jobs: &Receiver<Option<BackgroundJob>>, scheduling: Scheduling) {
-    // Filling a file with zeros must not take a core from threads that append.
-    scheduling.min(Scheduling::ShortSlice).apply_here();
-    while let Ok(Some(job)) = jobs.recv() {
-        drop(pool.run_job(job));
     }
 }

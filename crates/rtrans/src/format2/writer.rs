@@ -56,7 +56,7 @@ pub(crate) struct Writer {
     log_id: u64,
     /// Read only once, because every commit writes it.
     pid: u32,
-    ownership: Ownership,
+    pub(crate) ownership: Ownership,
     /// When the log was opened, in microseconds.
     opened_at: u64,
     /// The last record was written on a timeline of this writer.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use super::round::Round;
@@ -12,9 +13,9 @@ use crate::error::Error;
 use crate::frame::{Outgoing, Unframed};
 use crate::ids::TransId;
 use crate::metrics::Metrics;
-use crate::options::{Level, Options};
+use crate::options::{Level, Options, WhenFull};
 use crate::store::Store;
-use crate::sync::thread::Thread;
+use crate::sync::thread::{JoinHandle, Thread};
 use crate::timelines::Fork;
 
 /// What callers share.
@@ -48,8 +49,16 @@ pub(crate) struct Queue {
     pub(crate) metrics: Metrics,
     /// Why the log accepts nothing any more.
     pub(crate) failure: Option<Error>,
-    /// The thread that leads when no caller waits; `None` without threads of our own, and until it runs.
+    /// Futures that wait for room.
+    pub(crate) room_wakers: Vec<Waker>,
+    /// The log is being closed, so it accepts only entries that wait for earlier ones to be readable.
+    pub(crate) is_closing: bool,
+    /// The thread that leads when no caller waits runs, or is being started.
+    pub(crate) has_thread: bool,
+    /// That thread, once it has slept and may have to be woken.
     pub(crate) commit_thread: Option<Thread>,
+    /// The one that was started last, so that closing can wait for it.
+    pub(crate) started: Option<JoinHandle<()>>,
     /// That thread has to end.
     pub(crate) is_closed: bool,
 }
@@ -62,6 +71,8 @@ pub(crate) enum Turn {
     Free,
     /// A leader waits for other callers to join its round.
     Gathering,
+    /// Work that leaves the ids as they are. The next round fills meanwhile.
+    Reserved,
     /// Work that may change the next id: no append gets an id until it is done.
     Exclusive,
 }
@@ -97,6 +108,25 @@ pub(crate) struct Entry<'a> {
     /// The record that the log has to end with; 0 if it must have no records.
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
+    /// A record that has to be in the log, or on its way there.
+    pub(crate) expect_id: Option<TransId>,
+}
+
+impl Entry<'_> {
+    fn bytes(&self) -> usize {
+        self.records.iter().map(|record| Outgoing::bytes_of(record.payload.len())).sum()
+    }
+
+    /// Whether it has only positions of consumers. These are adjusted to a rollback when they are written.
+    fn is_of_consumers(&self) -> bool {
+        let is_position = |control: &Control| matches!(control, Control::Position { .. });
+        !self.controls.is_empty() && self.controls.iter().all(is_position) && self.expect_id.is_none()
+    }
+
+    /// Whether it only waits until earlier entries are readable.
+    fn is_refresh(&self) -> bool {
+        self.records.is_empty() && self.controls.is_empty() && self.level < Level::Disk
+    }
 }
 
 impl Queue {
@@ -112,9 +142,40 @@ impl Queue {
         }
     }
 
+    /// Whether an entry can be added now. Otherwise it has to wait.
+    ///
+    /// # Errors
+    /// If the log has ended, if it is full and callers do not wait, and if a condition of the entry does not hold.
+    pub(crate) fn admits(&self, entry: &Entry<'_>, options: &Options) -> Result<bool, Error> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        if self.is_closing && !entry.is_refresh() {
+            return Err(Error::Closed);
+        }
+        if self.turn == Turn::Exclusive && !entry.is_of_consumers() {
+            return Ok(false);
+        }
+        let (bytes, bytes_max) = (entry.bytes(), options.in_flight_bytes_max);
+        // An entry that is larger than the limit is accepted when nothing else is in flight.
+        if bytes > 0 && self.bytes > 0 && self.bytes.saturating_add(bytes) > bytes_max {
+            return match options.when_full {
+                WhenFull::Wait => Ok(false),
+                WhenFull::Refuse => Err(Error::Full { in_flight_bytes_max: bytes_max as u64 }),
+            };
+        }
+        if entry.epoch.is_some_and(|epoch| epoch < self.epoch) {
+            return Err(Error::Fenced { epoch: self.epoch });
+        }
+        if let Some(id) = entry.expect_id.filter(|id| id.get() >= self.open.next()) {
+            return Err(Error::BeyondEnd { id, last: TransId::new(self.open.next().saturating_sub(1)) });
+        }
+        entry.expect_last.map_or(Ok(()), |expected| self.expect_last(expected)).map(|()| true)
+    }
+
     /// Adds an admitted entry.
     pub(crate) fn push(&mut self, entry: &Entry<'_>, options: &Options) -> Queued {
-        let len: usize = entry.records.iter().map(|record| Outgoing::bytes_of(record.payload.len())).sum();
+        let len = entry.bytes();
         if self.open.pushed.saturating_add(len) > options.batch_bytes_max as usize {
             self.begin_buffer();
         }
@@ -192,7 +253,7 @@ impl Queue {
 
     /// Returns [`Error::Conflict`] unless the log ends with this record, which may be trimmed. 0 stands for a log
     /// without records, whether it is new or a trim has emptied it.
-    pub(crate) fn expect_last(&self, expected: u64) -> Result<(), Error> {
+    fn expect_last(&self, expected: u64) -> Result<(), Error> {
         let found = self.open.next().saturating_sub(1);
         if expected == found || expected == 0 && found < self.first {
             return Ok(());
@@ -223,7 +284,7 @@ impl Queue {
     /// Continues the ids after the store's last record, if no record waits.
     pub(crate) fn renumber(&mut self) {
         let Some(next) = self.store.as_ref().map(Store::next) else { return };
-        if self.is_empty() {
+        if self.full.is_empty() && self.open.count() == 0 {
             self.open.first = next;
         }
     }

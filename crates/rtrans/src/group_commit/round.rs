@@ -98,7 +98,7 @@ impl Wake for Unpark {
 
 /// Futures that wait at a time. More find themselves woken at once, and look again.
 #[cfg(feature = "async")]
-const WAKERS_MAX: usize = 1 << 16;
+pub(super) const WAKERS_MAX: usize = 1 << 16;
 
 /// Reports that the log has new records.
 #[derive(Debug, Default)]
@@ -132,6 +132,10 @@ impl Signal {
     pub(crate) fn end(&self) {
         self.is_ended.store(true, Ordering::Release);
         self.notify_all();
+    }
+
+    pub(crate) fn is_ended(&self) -> bool {
+        self.is_ended.load(Ordering::Acquire)
     }
 
     /// Waits until it is notified, unless `is_there` says that there is something to see; at most for

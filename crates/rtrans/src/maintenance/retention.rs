@@ -7,7 +7,7 @@ use crate::control::Control;
 use crate::error::Error;
 use crate::ids::TransId;
 use crate::log::Log;
-use crate::store::{Segments, Store};
+use crate::store::Segments;
 
 /// Limits for what a log keeps. Every limit that is set applies. The oldest records are removed first, and
 /// their disk space is freed in whole files.
@@ -147,7 +147,7 @@ impl Log {
     /// [`Error::Finalized`] if a final record would be removed, [`Error::Trimmed`] if `last` was trimmed, and
     /// [`Error::BeyondEnd`].
     pub fn truncate_after(&self, last: Option<TransId>) -> Result<(), Error> {
-        self.inner.commit.with_store(|store| {
+        self.inner.commit.without_appends(|store| {
             let (first, next) = self.reader().segments.bounds();
             let after = last.map_or(first.saturating_sub(1), TransId::get);
             if let Some(upto) = TransId::new(store.state().finalized).filter(|upto| after < upto.get()) {
@@ -185,9 +185,9 @@ impl Log {
     /// Returns the last record that is final.
     ///
     /// # Errors
-    /// Those of a log that is closed.
+    /// That of [`Log::failure`].
     pub fn finalized(&self) -> Result<Option<TransId>, Error> {
-        self.inner.commit.inspect(|store| TransId::new(store.state().finalized))
+        self.inner.commit.ask(|store| TransId::new(store.state().finalized))
     }
 
     /// Makes the log refuse batches of lower epochs from now on, durably. See
@@ -197,7 +197,7 @@ impl Log {
     /// [`Error::Fenced`] if the log already has a higher epoch; [`Error::Unsupported`] in format 1.
     pub fn fence(&self, epoch: u64) -> Result<(), Error> {
         self.expect_controls()?;
-        self.inner.commit.with_store(|store| {
+        self.inner.commit.without_appends(|store| {
             let found = store.state().epoch;
             if found > epoch {
                 return Err(Error::Fenced { epoch: found });
@@ -207,7 +207,7 @@ impl Log {
     }
 
     pub(crate) fn expect_controls(&self) -> Result<(), Error> {
-        if self.inner.commit.inspect(Store::has_controls)? {
+        if self.parameters().format_version > 1 {
             return Ok(());
         }
         Err(Error::Unsupported {

@@ -1,26 +1,28 @@
 //! `Consumer`: a named reader that remembers its position, as in the `transid/` directory of the original
 //! program.
 
-use std::path::Path;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::{DirLock, Disk};
-
 use super::beginnings;
-use super::follow::Follow;
-use super::positions::{self, ConsumerName, TRANSID};
+use super::bookmark::Bookmark;
+use super::follow::{Follow, Look};
+use super::positions::{self, ConsumerName};
 use super::reader::Reader;
 use super::record::Record;
 use super::roles;
 use crate::append::Ticket;
-use crate::control::{Control, Position};
+use crate::control::Position;
+#[cfg(feature = "async")]
+use crate::errand::{self, Errand};
 use crate::error::Error;
-use crate::group_commit::{Entry, Queued};
+use crate::group_commit::Queued;
 use crate::ids::TransId;
-use crate::ownership::locked;
-
-/// The directory with the locks of consumers.
-const LOCKS: &str = "transid.lock";
+#[cfg(feature = "async")]
+use crate::options::Threads;
+#[cfg(feature = "async")]
+use crate::worker::Worker;
 
 /// A batch ends after the record that reaches this size, even if more records were requested.
 const BATCH_BYTES_MAX: usize = 8 << 20;
@@ -57,54 +59,38 @@ pub struct ConsumerStatus {
 /// assert_eq!(log.consumers()?[0].lag, 0);
 /// # Ok::<(), rtrans::Error>(())
 /// ```
-#[derive(Debug)]
 pub struct Consumer {
-    name: ConsumerName,
-    reader: Reader,
+    bookmark: Bookmark,
     follow: Follow,
-    /// The last record that it returned, and the timeline on which that record was read.
-    returned: (u64, u64),
-    position: Position,
     /// The earlier position, if the consumer was set back.
     set_back_from: Option<TransId>,
     /// There was no consumer of this name before.
     is_new: bool,
-    /// Trims already wait for this consumer.
-    is_noted: bool,
-    /// The error of a failed write of a position to the file. The position may look as if it were written,
-    /// and no later sync would report the failure.
-    failure: Option<Error>,
     /// The last commit that perhaps no caller has waited for.
     last_commit: Option<Queued>,
-    /// Held as long as the consumer exists. Afterwards another one may use the name.
-    _lock: DirLock,
+    /// Writes positions for futures. It exists from the first one that is polled.
+    #[cfg(feature = "async")]
+    worker: Option<Worker>,
+    /// A write of that worker whose future may have been dropped. It has the newer bookmark, so every call ends it
+    /// first.
+    #[cfg(feature = "async")]
+    errand: Option<Errand<Written>>,
 }
+
+#[cfg(feature = "async")]
+type Written = (Bookmark, Result<(), Error>);
 
 impl Reader {
     /// Opens the consumer of this name, in this process.
     ///
     /// # Errors
     /// [`Error::Locked`] while another consumer uses the name, in this process or in another one.
-    /// [`Error::BadName`].
+    /// [`Error::BadName`]. That of [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
-        let name = ConsumerName::new(name)?;
-        let disk = self.segments.disk();
-        let lock = lock(disk, &name)?;
-        let synced = self.synced().and_then(|synced| synced.get(&name).copied());
-        let is_durable = synced.is_some() && positions::read(disk, &name)? == synced;
-        if self.commit().is_none() && !is_durable {
-            positions::sync_all(disk)?;
-        }
-        self.refresh()?;
-        let (mut position, was) = known(self, &name, is_durable)?;
-        let last = self.segments.bounds().1.saturating_sub(1);
-        if position.transid > last {
-            // A backup was restored, or a power cut removed records. Other records may get their ids before
-            // the consumer's next commit, so the position is corrected now.
-            position =
-                Position { transid: last, generation: position.generation.saturating_add(1), ..position };
-            positions::write(disk, &name, position)?;
-        }
+        let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
+        self.expect_open()?;
+        let lock = self.names.take(disk, &name)?;
+        let (mut position, was) = lock.while_held(|| opening_position(self, &name))?;
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
         let from = match TransId::new(position.transid) {
@@ -113,19 +99,26 @@ impl Reader {
             // If a forced trim has passed its beginning since, its first read reports that.
             None => beginnings::read(disk, &name)?.min(self.first_id()),
         };
-        let follow = self.follow(from);
+        let (reader, is_noted) = (self.clone(), !is_new);
         Ok(Consumer {
-            is_new,
-            is_noted: !is_new,
-            name,
-            reader: self.clone(),
-            returned: (0, 0),
-            follow,
-            position,
+            bookmark: Bookmark {
+                name,
+                reader,
+                returned: (0, 0),
+                position,
+                is_noted,
+                restart_at: None,
+                failure: None,
+                lock,
+            },
+            follow: self.follow(from),
             set_back_from: TransId::new(was).filter(|was| was.get() > position.transid),
-            failure: None,
+            is_new,
             last_commit: None,
-            _lock: lock,
+            #[cfg(feature = "async")]
+            worker: None,
+            #[cfg(feature = "async")]
+            errand: None,
         })
     }
 
@@ -133,31 +126,33 @@ impl Reader {
     /// and a later consumer of this name starts anew. Returns `false` if there was none.
     ///
     /// # Errors
-    /// [`Error::Locked`] while the name is in use; [`Error::BadName`].
+    /// Those of [`Reader::consumer`].
     pub fn remove_consumer(&self, name: &str) -> Result<bool, Error> {
         let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
+        self.expect_open()?;
         self.refresh()?;
         if !positions::all(disk, &self.state()?)?.contains_key(&name) {
             return Ok(false);
         }
-        let _lock = lock(disk, &name)?;
-        let (known, _) = known(self, &name, false)?;
-        let generation = known.generation.saturating_add(1);
-        positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
-        roles::forget(disk, &name)?;
-        Ok(true)
+        self.names.take(disk, &name)?.while_held(|| {
+            let (known, _) = known(self, &name, false)?;
+            let generation = known.generation.saturating_add(1);
+            positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
+            roles::forget(disk, &name)?;
+            Ok(true)
+        })
     }
 }
 
 impl Consumer {
     /// Returns its name.
     pub fn name(&self) -> &str {
-        self.name.as_str()
+        self.bookmark.name.as_str()
     }
 
     /// Returns the last record that it has committed, or `None` if it has committed none.
     pub fn position(&self) -> Option<TransId> {
-        TransId::new(self.position.transid)
+        self.bookmark.id()
     }
 
     /// Returns the earlier position, if the consumer was set back: records that it had processed were rolled
@@ -179,7 +174,7 @@ impl Consumer {
     /// just opened starts after its position.
     ///
     /// # Errors
-    /// Those of [`Follow::next_within`]. Each is returned once, and the next call continues after it.
+    /// Those of [`Follow::next_within`].
     pub fn next_batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
         self.wait_batch(max, Duration::ZERO)
     }
@@ -189,72 +184,51 @@ impl Consumer {
         if max == 0 {
             return Ok(Vec::new());
         }
-        self.note();
+        self.end_errand();
+        if !self.bookmark.is_noted {
+            self.bookmark.note(self.follow.position());
+            self.restart();
+        }
         let first = self.follow.next_within(timeout);
-        self.gather(max, first)
+        self.gather(max, first, Look::Appended)
     }
 
-    /// Like [`Consumer::next_batch`], but waits for the first record, as long as necessary and without a
-    /// thread. If the future is dropped before it is ready, it has taken no records.
+    /// Like [`Consumer::next_batch`], but waits for the first record, as long as necessary and without blocking its
+    /// thread. The writer may be in any process. If the future is dropped before it is ready, it has taken no records.
     ///
     /// # Errors
-    /// Those of [`Consumer::next_batch`], and [`Error::Closed`] once the log is closed and all records were
-    /// read. [`Error::Unsupported`] if another process writes the log, because that process cannot wake a
-    /// future. Use [`Consumer::wait_batch`] in a thread there.
+    /// Those of [`Consumer::next_batch`].
     #[cfg(feature = "async")]
     pub async fn batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
-        use futures_core::Stream as _;
         if max == 0 {
             return Ok(Vec::new());
         }
-        self.note();
-        let follow = &mut self.follow;
-        let first = std::future::poll_fn(|context| std::pin::Pin::new(&mut *follow).poll_next(context)).await;
-        self.gather(max, first.unwrap_or(Err(Error::Closed)).map(Some))
-    }
-
-    /// Makes trims wait for this consumer, from its first read on.
-    fn note(&mut self) {
-        if !self.is_noted {
-            let has_begun = self.follow.position() > Some(self.reader.first_id())
-                || self.returned.0 > 0
-                || self.position.transid > 0;
-            // A failure does not keep the consumer from reading. Its next commit reports the cause.
-            drop(if has_begun { self.set(self.position()) } else { self.begin() });
+        self.await_errand().await;
+        if !self.bookmark.is_noted {
+            let next = self.follow.position();
+            let note = move |bookmark: &mut Bookmark| {
+                bookmark.note(next);
+                Ok(())
+            };
+            self.write_aside(note).await?;
         }
-    }
-
-    /// Sets the position before the first record that is left, durably.
-    fn begin(&mut self) -> Result<(), Error> {
-        // This comes first, so that no crash leaves the position without its beginning.
-        let first = self.note_beginning();
-        let set = self.set(None);
-        // Trims wait for the consumer only from now on, and one may have come in between.
-        let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
-        let first = if is_same { first } else { self.note_beginning() };
-        if set.is_ok() || !self.is_noted {
-            self.follow = self.reader.follow(first);
-        }
-        set
-    }
-
-    /// Stores that the consumer begins at the first record that is left, and returns that record.
-    fn note_beginning(&self) -> TransId {
-        let first = self.reader.first_id();
-        // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
-        // that took nothing from the consumer.
-        drop(beginnings::write(self.reader.segments.disk(), &self.name, first));
-        first
+        let first = std::future::poll_fn(|context| self.follow.poll_record(context)).await;
+        self.gather(max, first, self.follow.look_of_futures())
     }
 
     /// Returns the first record, and those after it that already exist.
-    fn gather(&mut self, max: usize, first: Result<Option<Record>, Error>) -> Result<Vec<Record>, Error> {
+    fn gather(
+        &mut self,
+        max: usize,
+        first: Result<Option<Record>, Error>,
+        look: Look,
+    ) -> Result<Vec<Record>, Error> {
         let mut records: Vec<Record> = Vec::new();
         let (mut bytes, mut next) = (0usize, first);
         loop {
             match next {
                 Ok(Some(record)) => {
-                    self.returned = (record.id.get(), self.follow.timeline());
+                    self.bookmark.returned = (record.id.get(), self.follow.timeline());
                     bytes += record.bytes.len();
                     records.push(record);
                 }
@@ -263,7 +237,7 @@ impl Consumer {
                     // The caller learns of the rollback here, so its next commits refer to the log after the
                     // rollback.
                     let left = self.follow.position().map_or(0, |next| next.get() - 1);
-                    self.returned = (self.returned.0.min(left), self.follow.timeline());
+                    self.bookmark.returned = (self.bookmark.returned.0.min(left), self.follow.timeline());
                     return Err(error);
                 }
                 Err(error) => {
@@ -275,7 +249,7 @@ impl Consumer {
             if records.len() >= max || bytes >= BATCH_BYTES_MAX {
                 break;
             }
-            next = self.follow.next_within(Duration::ZERO);
+            next = self.follow.try_next(look);
         }
         Ok(records)
     }
@@ -284,112 +258,178 @@ impl Consumer {
     /// they were read, only the others count, and the next batch reports the rollback.
     ///
     /// # Errors
+    /// [`Error::Backwards`] if a later record was committed: [`Consumer::reset`] moves a consumer back.
     /// [`Error::BeyondEnd`] if the record does not exist yet. [`Error::Poisoned`] if a write or a sync
     /// failed, now or earlier; then the previous position may still be in effect. For a consumer of a
     /// [`Log`](crate::Log), the whole log is poisoned. If another process writes the log, only this consumer
     /// is: it can still read, and the next consumer of its name makes the position durable that it finds.
     pub fn commit(&mut self, id: TransId) -> Result<(), Error> {
-        self.set(Some(id))
+        self.end_errand();
+        self.bookmark.advance(id)
+    }
+
+    /// Like [`Consumer::commit`], but does not block its thread, whichever process writes the log. If the future is
+    /// dropped before it is ready, the position may be committed even so.
+    ///
+    /// # Errors
+    /// Those of [`Consumer::commit`].
+    #[cfg(feature = "async")]
+    pub async fn save(&mut self, id: TransId) -> Result<(), Error> {
+        self.await_errand().await;
+        self.write_aside(move |bookmark| bookmark.advance(id)).await
     }
 
     /// Sets the position durably, forward or back. The next batch starts after it. `None` is the position
     /// before the first record that is left.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
-        self.returned = (0, 0);
-        let Some(id) = id else { return self.begin() };
-        self.set(Some(id))?;
-        self.follow = self.reader.follow(id.next());
-        Ok(())
+        self.end_errand();
+        self.bookmark.returned = (0, 0);
+        let set = match id {
+            Some(id) => self.bookmark.set(Some(id)).inspect(|()| self.bookmark.restart_at = Some(id.next())),
+            None => self.bookmark.begin(),
+        };
+        self.restart();
+        set
     }
 
-    /// Like [`Consumer::commit`], but does not wait. The next group commit writes the position, and dropping
-    /// the consumer waits for it.
+    /// Like [`Consumer::commit`], but does not wait. The next group commit writes the position.
+    ///
+    /// The consumer keeps its name until then. Dropping it waits for that, unless one of its futures was polled: then
+    /// a thread waits instead, and so does the next consumer of this name from the same log.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if another process writes the log, because there is no group commit here.
+    /// Those of [`Consumer::commit`], here or from the ticket. [`Error::Unsupported`] if another process writes the
+    /// log, because there is no group commit here.
     pub fn commit_async(&mut self, id: TransId) -> Result<Ticket, Error> {
-        let position = self.next_position(Some(id))?;
-        let Some(commit) = self.reader.commit() else {
+        self.end_errand();
+        let Some(commit) = self.bookmark.reader.commit().cloned() else {
             return Err(Error::Unsupported {
                 what: "a log that another process writes has no group commit to ride in",
-                instead: "use `commit`",
+                instead: "use `commit`, or `save` in a task",
             });
         };
-        let controls = [Control::Position { name: self.name.clone(), position }];
-        let queued = commit.put(Entry { controls: &controls, ..Entry::default() })?;
-        self.position = position;
+        let queued = self.bookmark.advance_with(&commit, id)?;
         self.last_commit = Some(queued.clone());
-        Ok(Ticket::new(queued, commit))
+        Ok(Ticket::new(queued, &commit))
     }
 
     /// Writes the position into the consumer's own file, whether or not this process writes the log.
     pub(crate) fn write_file(&mut self, id: Option<TransId>) -> Result<(), Error> {
-        let position = self.next_position(id)?;
-        self.put(position)?;
-        self.position = position;
-        Ok(())
+        self.bookmark.write_file(id)
     }
 
-    /// Writes and syncs a position in the consumer's own file. The sync is the commit point.
-    fn put(&mut self, position: Position) -> Result<(), Error> {
-        if let Some(failure) = &self.failure {
-            return Err(failure.clone());
+    /// Continues reading where the last write of the position says.
+    fn restart(&mut self) {
+        if let Some(from) = self.bookmark.restart_at.take() {
+            self.follow = self.bookmark.reader.follow(from);
         }
-        let disk = self.reader.segments.disk();
-        let written = positions::write(disk, &self.name, position).map_err(Error::poison);
-        self.failure = written.as_ref().err().filter(|error| !error.is_harmless()).cloned();
-        if let Some(mut synced) = self.reader.synced() {
-            synced.remove(&self.name);
-            synced.extend(written.is_ok().then(|| (self.name.clone(), position)));
+    }
+
+    #[cfg(not(feature = "async"))]
+    #[expect(clippy::unused_self, reason = "without futures there are no errands")]
+    fn end_errand(&mut self) {}
+}
+
+#[cfg(feature = "async")]
+impl Consumer {
+    /// Changes the bookmark in another thread. No other errand may be under way.
+    async fn write_aside(
+        &mut self,
+        write: impl FnOnce(&mut Bookmark) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let mut bookmark = self.bookmark.clone();
+        let work = move || {
+            let written = write(&mut bookmark);
+            (bookmark, written)
+        };
+        let written = match &self.worker {
+            Some(worker) => self.errand.insert(Errand::start(worker, work)).await,
+            None => work(),
+        };
+        self.adopt(written)
+    }
+
+    /// Begins a call of a future: waits for the write of an earlier one that was dropped.
+    async fn await_errand(&mut self) {
+        if self.bookmark.reader.commit().is_none_or(|commit| commit.options.threads == Threads::Own) {
+            self.worker.get_or_insert_with(errand::worker);
         }
+        if let Some(errand) = &mut self.errand {
+            let written = errand.await;
+            // Its caller has given up on the result.
+            drop(self.adopt(written));
+        }
+    }
+
+    /// Waits in this thread for the write of a future that was dropped.
+    fn end_errand(&mut self) {
+        if let Some(errand) = self.errand.take() {
+            // Its caller has given up on the result.
+            drop(self.adopt(errand.wait()));
+        }
+    }
+
+    fn adopt(&mut self, (bookmark, written): Written) -> Result<(), Error> {
+        (self.bookmark, self.errand) = (bookmark, None);
+        self.restart();
         written
     }
+}
 
-    fn set(&mut self, id: Option<TransId>) -> Result<(), Error> {
-        let position = self.next_position(id)?;
-        match self.reader.commit() {
-            Some(commit) => {
-                let controls = [Control::Position { name: self.name.clone(), position }];
-                commit.put_and_wait(Entry { controls: &controls, ..Entry::default() })?;
-            }
-            None => self.put(position)?,
-        }
-        self.position = position;
-        self.is_noted = true;
-        Ok(())
-    }
-
-    fn next_position(&self, id: Option<TransId>) -> Result<Position, Error> {
-        let transid = id.map_or(0, TransId::get);
-        let generation = self.position.generation.saturating_add(1);
-        if id > self.reader.last_seen() {
-            // The record may still be in memory only, where no reader sees it.
-            self.reader.refresh()?;
-        }
-        let timelines = self.reader.segments.timelines().get();
-        // A record that this consumer did not return was read elsewhere. It is assumed to be on the present
-        // timeline.
-        let (returned, timeline) = self.returned;
-        let timeline = if transid <= returned { timeline } else { timelines.current() };
-        let position = Position { transid, generation, timeline, is_removed: false }.rebased(&timelines);
-        // The last record counts even if it was trimmed in the meantime.
-        let last = TransId::new(self.reader.segments.bounds().1.saturating_sub(1));
-        match id.filter(|_| TransId::new(position.transid) > last) {
-            Some(id) => Err(Error::BeyondEnd { id, last }),
-            None => Ok(position),
-        }
+impl fmt::Debug for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Consumer");
+        fields.field("name", &self.name()).field("position", &self.position());
+        fields.field("reader", &self.bookmark.reader).finish_non_exhaustive()
     }
 }
 
 impl Drop for Consumer {
-    /// Waits for the last commit, because the next consumer of this name may be in another process and must
-    /// find the position on disk.
+    /// Keeps the name until the last commit has ended, because the next consumer of this name may be in another
+    /// process and must find the position on disk.
     fn drop(&mut self) {
-        if let (Some(queued), Some(commit)) = (&self.last_commit, self.reader.commit()) {
-            // A caller that needs the outcome has the ticket.
-            drop(commit.wait_for(queued));
+        let pending = self.last_commit.take().filter(|queued| queued.round.outcome.get().is_none());
+        #[cfg(feature = "async")]
+        let worker = self.worker.as_ref().filter(|_| pending.is_some() || self.errand.is_some());
+        let (pending, lock) =
+            (pending.zip(self.bookmark.reader.commit().cloned()), Arc::clone(&self.bookmark.lock));
+        let leave = move || {
+            if let Some((queued, commit)) = pending {
+                // A caller that needs the outcome has the ticket.
+                drop(commit.wait_for(&queued));
+            }
+            lock.release();
+        };
+        #[cfg(feature = "async")]
+        if let Some(worker) = worker {
+            self.bookmark.lock.begin_to_leave();
+            return worker.put(leave);
         }
+        leave();
     }
+}
+
+/// Returns the position from which a consumer continues, durably. Also returns the record that it named when it was
+/// written.
+fn opening_position(reader: &Reader, name: &ConsumerName) -> Result<(Position, u64), Error> {
+    let disk = reader.segments.disk();
+    let synced = reader.synced().and_then(|synced| synced.get(name).copied());
+    let is_durable = synced.is_some() && positions::read(disk, name)? == synced;
+    if reader.commit().is_none() && !is_durable {
+        positions::sync_all(disk)?;
+    }
+    reader.refresh()?;
+    let (mut position, was) = known(reader, name, is_durable)?;
+    let last = reader.segments.bounds().1.saturating_sub(1);
+    if position.transid > last {
+        // The writer may have failed meanwhile, with a position that only looks too high.
+        reader.expect_open()?;
+        // A backup was restored, or a power cut removed records. Other records may get their ids before
+        // the consumer's next commit, so the position is corrected now.
+        position = Position { transid: last, generation: position.generation.saturating_add(1), ..position };
+        positions::write(disk, name, position)?;
+    }
+    Ok((position, was))
 }
 
 /// Returns the durable position of a consumer, from the log or from its file, whichever is later. Also
@@ -404,10 +444,4 @@ fn known(reader: &Reader, name: &ConsumerName, is_durable: bool) -> Result<(Posi
         return Ok((Position { transid: 0, ..later }, 0));
     }
     Ok((later, was.map_or(later.transid, |was| was.transid)))
-}
-
-fn lock(disk: &Disk, name: &ConsumerName) -> Result<DirLock, Error> {
-    disk.ensure_dir(Path::new(LOCKS))?;
-    disk.lock(&Path::new(LOCKS).join(name.as_str()))
-        .map_err(|error| locked(error, disk.root().join(TRANSID).join(name.as_str())))
 }

@@ -1,17 +1,24 @@
 //! `Follow`: reads a log and waits for new records. It reports when records that it has returned are rolled
 //! back.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+#[cfg(feature = "async")]
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use host::Watch;
 
+#[cfg(feature = "async")]
+use super::lookout::Lookout;
 use super::reader::Reader;
 use super::record::{IntoRecords, RUN_BYTES, Record, RecordBatch};
 use super::scan::id_after;
 use crate::error::Error;
 use crate::ids::{Place, TransId};
+#[cfg(feature = "async")]
+use crate::options::Threads;
 use crate::timelines::Timelines;
 
 /// An iterator over the records from a given one on, including those that are still to come, from
@@ -19,7 +26,9 @@ use crate::timelines::Timelines;
 ///
 /// It waits for the next record. It ends when it is stopped, or when the log is closed in this process. If
 /// records that it has returned are rolled back, it returns [`Error::RolledBack`] once, and then continues
-/// with the records that replaced them.
+/// with the records that replaced them. If the writer in this process fails, its error is the last item.
+///
+/// With the feature `async` it is also a stream, for any runtime and for a writer in any process.
 ///
 /// ```
 /// use std::time::Duration;
@@ -33,7 +42,6 @@ use crate::timelines::Timelines;
 /// assert_eq!(follow.next_within(Duration::ZERO)?, None);
 /// # Ok::<(), rtrans::Error>(())
 /// ```
-#[derive(Debug)]
 pub struct Follow {
     reader: Reader,
     next: u64,
@@ -43,9 +51,24 @@ pub struct Follow {
     records: Option<IntoRecords>,
     /// Reports writes by another process.
     watch: Option<Watch>,
+    /// Waits for those writes instead of a future.
+    #[cfg(feature = "async")]
+    lookout: Option<Lookout>,
+    /// The iterator has returned its last item.
+    is_over: bool,
     /// An error that the next call returns first.
     pub(crate) error: Option<Error>,
     is_stopped: Arc<AtomicBool>,
+}
+
+/// Which records a read looks at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Look {
+    /// All that were appended. The read may wait for their commit.
+    Appended,
+    /// Those that are readable already.
+    #[cfg(feature = "async")]
+    Readable,
 }
 
 /// Stops a [`Follow`] from another thread.
@@ -74,6 +97,9 @@ impl Follow {
             timelines,
             records: None,
             watch: None,
+            #[cfg(feature = "async")]
+            lookout: None,
+            is_over: false,
             error: None,
             is_stopped: Arc::default(),
         }
@@ -94,15 +120,17 @@ impl Follow {
     ///
     /// # Errors
     /// [`Error::RolledBack`], [`Error::Trimmed`] and [`Error::Corrupt`] are returned once each, and the next
-    /// call continues after the missing records. [`Error::Closed`] if the log was closed in this process.
+    /// call continues after the missing records. After the last record of a writer in this process that
+    /// is closed or has failed, every call returns the error of [`Log::failure`](crate::Log::failure).
     /// [`Error::Replaced`], on every call, if another process has moved or removed the directory, for example
     /// to restore a backup.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
         let mut left = timeout;
         loop {
-            if let Some(record) = self.try_next()? {
+            if let Some(record) = self.try_next(Look::Appended)? {
                 return Ok(Some(record));
             }
+            self.expect_more()?;
             if left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
                 return Ok(None);
             }
@@ -113,11 +141,62 @@ impl Follow {
         }
     }
 
+    /// Returns the next record, or has the future woken when there may be one. Returns `None` if the follower was
+    /// stopped.
+    #[cfg(feature = "async")]
+    pub(crate) fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
+        loop {
+            if let Some(record) = self.try_next(self.look_of_futures())? {
+                return Poll::Ready(Ok(Some(record)));
+            }
+            self.expect_more()?;
+            if self.is_stopped.load(Ordering::Acquire) {
+                return Poll::Ready(Ok(None));
+            }
+            if let Some(commit) = self.reader.commit() {
+                if !commit.moved.register(context.waker(), || self.has_news()) {
+                    return Poll::Pending;
+                }
+                continue;
+            }
+            let (reader, next, timeline) = (self.reader.clone(), self.next, self.timeline());
+            let is_there = move || has_moved(&reader, next, timeline);
+            ready!(self.lookout.get_or_insert_with(Lookout::new).poll_wait(context, &self.reader, is_there))?;
+            if !self.has_news() {
+                // Other tasks get their turn before the next wait.
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Returns the records that a future can look at. Without threads of the log, it has to commit them itself.
+    #[cfg(feature = "async")]
+    pub(crate) fn look_of_futures(&self) -> Look {
+        let has_no_threads =
+            self.reader.commit().is_some_and(|commit| commit.options.threads == Threads::None);
+        if has_no_threads { Look::Appended } else { Look::Readable }
+    }
+
     /// Returns true if the next call has something to return, or if the follower was stopped.
     fn has_news(&self) -> bool {
-        let segments = &self.reader.segments;
-        let has_moved = segments.bounds().1 > self.next || segments.timelines().current() != self.timeline();
-        has_moved || self.is_stopped.load(Ordering::Acquire)
+        has_moved(&self.reader, self.next, self.timeline()) || self.is_stopped.load(Ordering::Acquire)
+    }
+
+    /// Returns why the writer in this process has ended, once all of its records were returned.
+    fn expect_more(&self) -> Result<(), Error> {
+        // The end is asked for first, because records may have come between the caller's read and the end.
+        let end = self.reader.commit().and_then(|commit| commit.end());
+        end.filter(|_| !self.has_news()).map_or(Ok(()), Err)
+    }
+
+    /// Returns an error as an item of the iterator. If every later call would return it too, it is the last one.
+    fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
+        let has_ended = self.reader.commit().is_some_and(|commit| commit.end().is_some());
+        let is_final = error.ends_writing() || matches!(error, Error::Io(_)) && has_ended;
+        // A failure may be reported while readable records are left. They come first then.
+        self.is_over = is_final && !(error.ends_writing() && has_ended && self.has_news());
+        (!matches!(error, Error::Closed)).then_some(Err(error))
     }
 
     /// Returns the place of a record that this follower has returned. Programs that store or forward records
@@ -132,7 +211,7 @@ impl Follow {
     }
 
     /// Returns the next record if it already exists.
-    pub(crate) fn try_next(&mut self) -> Result<Option<Record>, Error> {
+    pub(crate) fn try_next(&mut self, look: Look) -> Result<Option<Record>, Error> {
         if let Some(error) = self.error.take() {
             return Err(error);
         }
@@ -140,12 +219,17 @@ impl Follow {
         if let Some(record) = self.take_read() {
             return Ok(Some(record));
         }
-        if self.next >= self.reader.segments.bounds().1 {
+        if look == Look::Appended && self.next >= self.reader.segments.bounds().1 {
             self.reader.refresh()?;
             self.check_rollback()?;
         }
         let mut read = self.read_batch();
-        if read.as_ref().is_err_and(|error| self.reader.refresh_for_retry(error)) {
+        let is_worth_retry = |error: &Error| match self.reader.commit() {
+            // The writer has published its changes, so there is no need to wait for its round.
+            Some(_) => matches!(error, Error::Corrupt(_) | Error::Io(_)),
+            None => self.reader.refresh_for_retry(error),
+        };
+        if read.as_ref().is_err_and(is_worth_retry) {
             self.check_rollback()?;
             read = self.read_batch();
             // Damage is skipped only after a second read has confirmed it.
@@ -195,24 +279,33 @@ impl Follow {
     }
 }
 
+/// Returns true if a log has this record, or a later timeline than this one.
+fn has_moved(reader: &Reader, id: u64, timeline: u64) -> bool {
+    reader.segments.bounds().1 > id || reader.segments.timelines().current() != timeline
+}
+
+impl fmt::Debug for Follow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Follow")
+            .field("reader", &self.reader)
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Iterator for Follow {
     type Item = Result<Record, Error>;
 
     fn next(&mut self) -> Option<Result<Record, Error>> {
-        loop {
+        while !self.is_over {
             match self.next_within(Duration::MAX) {
                 Ok(Some(record)) => return Some(Ok(record)),
-                Ok(None) if self.is_stopped.load(Ordering::Acquire) => return None,
+                Ok(None) if self.is_stopped.load(Ordering::Acquire) => break,
                 Ok(None) => {}
-                Err(Error::Closed) => return None,
-                Err(error) => {
-                    if matches!(error, Error::Replaced { .. }) {
-                        self.is_stopped.store(true, Ordering::Release);
-                    }
-                    return Some(Err(error));
-                }
+                Err(error) => return self.item_of(error),
             }
         }
+        None
     }
 }
 
@@ -220,36 +313,15 @@ impl Iterator for Follow {
 impl futures_core::Stream for Follow {
     type Item = Result<Record, Error>;
 
-    /// The writer wakes the stream if it is in this process. A writer in another process cannot wake a
-    /// future, so the stream returns an error there. Use `next_within` in a thread instead.
-    fn poll_next(
-        self: std::pin::Pin<&mut Self>,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Result<Record, Error>>> {
-        use std::task::Poll;
+    /// A writer in this process wakes the stream. For one in another process, a thread waits while the stream does.
+    fn poll_next(self: std::pin::Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let follow = self.get_mut();
-        loop {
-            match follow.try_next() {
-                Ok(Some(record)) => return Poll::Ready(Some(Ok(record))),
-                Err(Error::Closed) => return Poll::Ready(None),
-                Err(error) => return Poll::Ready(Some(Err(error))),
-                Ok(None) => {}
-            }
-            let Some(commit) = follow.reader.commit() else {
-                return Poll::Ready(Some(Err(Error::Unsupported {
-                    what: "a log that another process writes wakes no futures",
-                    instead: "use `next_within` in a thread",
-                })));
-            };
-            // Records that came between the check and the close are returned first.
-            let is_ended = matches!(commit.failure(), Some(Error::Closed))
-                && follow.reader.segments.bounds().1 <= follow.next;
-            if is_ended || follow.is_stopped.load(Ordering::Acquire) {
-                return Poll::Ready(None);
-            }
-            if !commit.moved.register(context.waker(), || follow.has_news()) {
-                return Poll::Pending;
-            }
+        if follow.is_over {
+            return Poll::Ready(None);
         }
+        Poll::Ready(match ready!(follow.poll_record(context)) {
+            Ok(record) => record.map(Ok),
+            Err(error) => follow.item_of(error),
+        })
     }
 }

@@ -13,8 +13,10 @@ impl Reader {
     /// consumer's position means. It ends when the consumer is removed.
     ///
     /// # Errors
-    /// [`Error::BadName`] if the name or the role is not a valid name of a consumer.
+    /// [`Error::BadName`] if the name or the role is not a valid name of a consumer; that of
+    /// [`Log::failure`](crate::Log::failure) if this process was the writer.
     pub fn give_role(&self, name: &str, role: &str) -> Result<(), Error> {
+        self.expect_open()?;
         roles::give(self.segments.disk(), &ConsumerName::new(name)?, &ConsumerName::new(role)?)
     }
 

@@ -56,7 +56,7 @@ impl Reader {
         };
         let synced = Mutex::default();
         let read_only = Arc::new(ReadOnlyLog { segments: segments.clone(), tail_reader, checked_at, synced });
-        Ok(Reader { segments, parameters, source: Source::Files(read_only) })
+        Ok(Reader::new(segments, parameters, Source::Files(read_only)))
     }
 }
 

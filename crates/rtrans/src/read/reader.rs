@@ -1,6 +1,7 @@
 //! `Reader`: every way to read a log, in the writer's process and in others.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -19,6 +20,7 @@ use crate::control::{LogState, Position};
 use crate::error::Error;
 use crate::group_commit::Commit;
 use crate::ids::{Place, TransId};
+use crate::name_locks::NameLocks;
 use crate::options::Level;
 use crate::ownership;
 use crate::parameters::Parameters;
@@ -46,11 +48,12 @@ use crate::timelines::Likeness;
 /// assert_eq!(reader.scan(..).count(), 1);
 /// # Ok::<(), rtrans::Error>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Reader {
     pub(crate) segments: Segments,
     pub(crate) parameters: Parameters,
     pub(crate) source: Source,
+    pub(crate) names: Arc<NameLocks>,
 }
 
 /// A state of a log, used to find out later whether records were rolled back since. It comes from
@@ -82,6 +85,10 @@ impl Reader {
     /// [`Error::NotALog`] if the directory has no log, and [`Error::Corrupt`] if its parameters are damaged.
     pub fn open(dir: impl AsRef<Path>) -> Result<Reader, Error> {
         Reader::open_on(&open_dir(dir.as_ref())?)
+    }
+
+    pub(crate) fn new(segments: Segments, parameters: Parameters, source: Source) -> Reader {
+        Reader { segments, parameters, source, names: Arc::default() }
     }
 
     /// Returns the parameters that the log was created with.
@@ -303,7 +310,26 @@ impl Reader {
     /// # Errors
     /// If this cannot be written to disk.
     pub fn hand_over(&self) -> Result<(), Error> {
-        ownership::hand_over(self.segments.disk())
+        ownership::hand_over(self.segments.disk())?;
+        if let Some(commit) = self.commit() {
+            // Its followers and consumers learn of this now, and not only with the next append.
+            drop(commit.with_store(|_| Err::<(), _>(Error::taken_over(None, self.segments.disk().root()))));
+        }
+        Ok(())
+    }
+
+    /// Returns the failure of the log, if this process was its writer and has stopped.
+    pub(crate) fn expect_open(&self) -> Result<(), Error> {
+        self.commit().map_or(Ok(()), |commit| commit.expect_open())
+    }
+
+    /// Adds the fields by which a person recognises the log.
+    pub(crate) fn describe<'s, 'a, 'b>(
+        &self,
+        fields: &'s mut fmt::DebugStruct<'a, 'b>,
+    ) -> &'s mut fmt::DebugStruct<'a, 'b> {
+        let (first, next) = self.segments.bounds();
+        fields.field("dir", &self.segments.disk().root()).field("ids", &(first..next))
     }
 
     /// Returns what the log remembers besides its records.
@@ -368,10 +394,6 @@ impl Reader {
     ) -> Result<Duration, Error> {
         match &self.source {
             Source::Commit(commit) => {
-                if let Some(Error::Closed) = commit.failure() {
-                    // Records that came between the caller's check and the close are returned first.
-                    return if is_there() { Ok(Duration::ZERO) } else { Err(Error::Closed) };
-                }
                 let began = commit.clock.monotonic();
                 let is_over = commit.moved.wait(timeout, is_there);
                 // A clock that is moved by hand does not show that the time is over.
@@ -379,5 +401,11 @@ impl Reader {
             }
             Source::Files(read_only) => read_only.wait(watch, timeout, is_there),
         }
+    }
+}
+
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe(&mut f.debug_struct("Reader")).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,7 @@
 //! Iterators over records: in order, by type, backwards, and in batches. A damaged record is returned as an
 //! error, and the iterator continues after it.
 
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,7 +15,6 @@ use crate::ids::{TransId, TypeNo};
 const FIRST_RUN_BYTES: usize = 16 << 10;
 
 /// An iterator over records in batches, from [`Reader::batches`].
-#[derive(Debug)]
 pub struct Batches {
     reader: Reader,
     next: u64,
@@ -60,6 +60,16 @@ impl Batches {
     }
 }
 
+impl fmt::Debug for Batches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unread = self.next..self.end;
+        f.debug_struct("Batches")
+            .field("reader", &self.reader)
+            .field("unread", &unread)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Iterator for Batches {
     type Item = Result<RecordBatch, Error>;
 
@@ -91,7 +101,6 @@ pub(super) fn id_after(error: &Error, id: u64) -> u64 {
 }
 
 /// An iterator over records in order, from [`Reader::scan`].
-#[derive(Debug)]
 pub struct Scan {
     batches: Batches,
     records: Option<IntoRecords>,
@@ -140,6 +149,15 @@ impl Scan {
                 Err(error) => return Some(Err(error)),
             }
         }
+    }
+}
+
+impl fmt::Debug for Scan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scan")
+            .field("batches", &self.batches)
+            .field("types", &self.types)
+            .finish_non_exhaustive()
     }
 }
 

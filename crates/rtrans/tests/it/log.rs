@@ -1,6 +1,7 @@
 //! Tests the log as users see it, on the real disk and on the simulated one.
 
 mod bounds;
+mod closing;
 mod consumers;
 mod emptied;
 mod following;

@@ -10,6 +10,7 @@ use shuttle::rand::RngCore;
 use super::*;
 use crate::options::WhenFull;
 use crate::parameters::Parameters;
+use crate::sync::thread;
 
 /// The number of schedules in which each test runs.
 const SCHEDULES: usize = 1_000;
@@ -24,7 +25,7 @@ type Acknowledged = Vec<(TransId, Vec<u8>)>;
 struct World {
     disk: Arc<SimDisk>,
     log: Arc<Log>,
-    acknowledged: Arc<crate::sync::Mutex<Acknowledged>>,
+    acknowledged: Arc<Mutex<Acknowledged>>,
 }
 
 fn options() -> Options {
@@ -82,7 +83,7 @@ impl World {
     /// Starts the log's own thread as a thread of the scheduler.
     fn committer(&self) -> thread::JoinHandle<()> {
         let commit = Arc::clone(&self.log.inner.commit);
-        thread::spawn(move || commit.serve())
+        thread::spawn(move || commit.serve(std::time::Duration::MAX))
     }
 
     /// Cuts the power at some moment. Later acknowledgements do not count, because the program is gone.

@@ -62,7 +62,7 @@ fn a_follower_is_woken_by_a_record_and_by_nothing_else() {
     let slept = sleeps_until_woken(log.follow(id(11)), || {
         let mut consumer = log.consumer("busy").expect("the name is free");
         for number in 0..3000 {
-            consumer.commit(id(1 + number % 10)).expect("the disk is well");
+            consumer.reset(Some(id(1 + number % 10))).expect("the disk is well");
         }
         for number in 1..=8 {
             log.trim_before(id(number)).expect("the disk is well");

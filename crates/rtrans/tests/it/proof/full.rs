@@ -34,7 +34,7 @@ fn fill_up(sim: &SimDisk, log: &Log, bytes: usize) -> u64 {
 /// Commits positions until the disk has no space for them either. Returns how many were committed.
 fn commit_all(consumer: &mut Consumer, last: u64, most: u64) -> u64 {
     for number in 0..most {
-        match consumer.commit(id(1 + number % last)) {
+        match consumer.reset(Some(id(1 + number % last))) {
             Ok(()) => {}
             Err(Error::DiskFull(_)) => return number,
             Err(other) => panic!("a full disk is told as {other}"),

@@ -28,7 +28,7 @@ fn a_position_committed_after_two_rollbacks_is_kept() {
     consumer.commit(id(20)).unwrap();
     log.truncate_after(Some(id(15))).unwrap();
     log.truncate_after(Some(id(10))).unwrap();
-    consumer.commit(id(5)).unwrap();
+    consumer.reset(Some(id(5))).unwrap();
     assert_eq!(log.consumers().unwrap()[0].position, Some(id(5)));
     sim.crash();
     drop((consumer, log));

@@ -1,6 +1,6 @@
 //! The calls that commit positions, either at once or with the next group commit.
 
-use rtrans::{Consumer, Error};
+use rtrans::{Consumer, Error, TransId};
 
 use super::{NAMES, World};
 
@@ -9,6 +9,9 @@ impl World {
         let Some(to) = self.back(back) else { return Ok(()) };
         let log = self.log();
         let key = NAMES[name];
+        if !is_reset && self.is_backwards(name, to) {
+            return expect_refusal(self.consumer(name)?.commit(to));
+        }
         self.commits.retain(|(_, before, _)| *before != key);
         self.consumer(name)?;
         self.oracle.maybe_positions.push((key, to.get()));
@@ -34,6 +37,9 @@ impl World {
     pub(super) fn commit_async(&mut self, name: usize, back: u64) -> Result<(), Error> {
         let Some(to) = self.back(back) else { return Ok(()) };
         let key = NAMES[name];
+        if self.is_backwards(name, to) {
+            return expect_refusal(self.consumer(name)?.commit_async(to).map(drop));
+        }
         self.consumer(name)?;
         self.oracle.maybe_positions.push((key, to.get()));
         let ticket = self.consumer(name)?.commit_async(to)?;
@@ -66,6 +72,12 @@ impl World {
         self.oracle.settle();
     }
 
+    /// Returns true if a consumer has committed a later record, or is about to.
+    fn is_backwards(&self, name: usize, to: TransId) -> bool {
+        let pending = self.commits.iter().rev().find(|(_, key, _)| *key == NAMES[name]).map(|(_, _, to)| *to);
+        pending.or(self.oracle.positions.get(NAMES[name]).copied()) > Some(to.get())
+    }
+
     fn consumer(&mut self, name: usize) -> Result<&mut Consumer, Error> {
         if !self.consumers.contains_key(&name) {
             let consumer = self.log().consumer(NAMES[name])?;
@@ -73,5 +85,14 @@ impl World {
             self.oracle.positions.entry(NAMES[name]).or_insert(0);
         }
         Ok(self.consumers.get_mut(&name).unwrap())
+    }
+}
+
+/// Checks that a commit has not moved a consumer back.
+fn expect_refusal(committed: Result<(), Error>) -> Result<(), Error> {
+    match committed {
+        Ok(()) => panic!("a commit has moved a consumer back"),
+        Err(Error::Backwards { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
 }

@@ -1,0 +1,73 @@
+//! `Errand`: work that blocks, done by a [`Worker`] for a future of any runtime.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::Pin;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::thread;
+
+use host::{Scheduling, locked};
+
+use crate::worker::Worker;
+
+/// The result of some work, once it is done. The work is done even if this is dropped.
+pub(crate) struct Errand<T> {
+    shared: Arc<Shared<T>>,
+}
+
+struct Shared<T> {
+    state: Mutex<State<T>>,
+    done: Condvar,
+}
+
+struct State<T> {
+    result: Option<thread::Result<T>>,
+    waker: Option<Waker>,
+}
+
+/// Returns a worker for errands.
+pub(crate) fn worker() -> Worker {
+    Worker::new("rtrans-errand", Scheduling::Inherited)
+}
+
+impl<T: Send + 'static> Errand<T> {
+    pub(crate) fn start(worker: &Worker, work: impl FnOnce() -> T + Send + 'static) -> Errand<T> {
+        let state = Mutex::new(State { result: None, waker: None });
+        let shared = Arc::new(Shared { state, done: Condvar::new() });
+        let errand = Errand { shared: Arc::clone(&shared) };
+        worker.put(move || {
+            let result = catch_unwind(AssertUnwindSafe(work));
+            let mut state = locked(&shared.state);
+            state.result = Some(result);
+            let waker = state.waker.take();
+            drop(state);
+            shared.done.notify_all();
+            waker.into_iter().for_each(Waker::wake);
+        });
+        errand
+    }
+
+    /// Waits for the result in this thread.
+    pub(crate) fn wait(self) -> T {
+        let mut state = locked(&self.shared.state);
+        loop {
+            if let Some(result) = state.result.take() {
+                return result.unwrap_or_else(|panic| resume_unwind(panic));
+            }
+            state = self.shared.done.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+}
+
+impl<T> Future for Errand<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let mut state = locked(&self.shared.state);
+        let Some(result) = state.result.take() else {
+            state.waker = Some(context.waker().clone());
+            return Poll::Pending;
+        };
+        Poll::Ready(result.unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+}

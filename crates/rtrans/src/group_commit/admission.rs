@@ -1,0 +1,104 @@
+//! How an entry gets into the open round. It waits while the queue is full, and while the next id may change.
+
+use std::sync::PoisonError;
+#[cfg(feature = "async")]
+use std::task::{Poll, Waker};
+
+use super::Commit;
+use super::queue::{Entry, Queue, Queued};
+#[cfg(feature = "async")]
+use super::round::WAKERS_MAX;
+use crate::error::Error;
+use crate::options::{Level, Threads};
+use crate::sync::MutexGuard;
+use crate::sync::atomic::Ordering;
+
+impl Commit {
+    /// Puts an entry into the open round, and waits until it has reached its level.
+    pub(crate) fn put_and_wait(&self, entry: Entry<'_>) -> Result<(Queued, Level), Error> {
+        let mut queue = self.admit(&entry)?;
+        let queued = queue.push(&entry, &self.options);
+        let level = self.wait_in(queue, &queued)?;
+        Ok((queued, level))
+    }
+
+    /// Puts an entry into the open round, and returns without waiting for that round.
+    pub(crate) fn put(&self, entry: Entry<'_>) -> Result<Queued, Error> {
+        Ok(self.push_ticket(self.admit(&entry)?, &entry))
+    }
+
+    /// Like [`Commit::put`], but has a future woken instead of waiting for room.
+    #[cfg(feature = "async")]
+    pub(crate) fn poll_put(&self, entry: Entry<'_>, waker: &Waker) -> Poll<Result<Queued, Error>> {
+        if self.options.threads == Threads::None {
+            // No other thread would make room.
+            return Poll::Ready(self.put(entry));
+        }
+        let mut queue = self.queue();
+        if queue.admits(&entry, &self.options)? {
+            return Poll::Ready(Ok(self.push_ticket(queue, &entry)));
+        }
+        if queue.room_wakers.len() >= WAKERS_MAX {
+            drop(queue);
+            waker.wake_by_ref();
+        } else if !queue.room_wakers.iter().any(|known| known.will_wake(waker)) {
+            queue.room_wakers.push(waker.clone());
+            self.room_waiters.fetch_add(1, Ordering::Relaxed);
+        }
+        Poll::Pending
+    }
+
+    /// Wakes the threads and futures that wait for room.
+    pub(super) fn wake_room_waiters(&self) {
+        if self.room_waiters.load(Ordering::Relaxed) == 0 {
+            return;
+        }
+        let wakers = std::mem::take(&mut self.queue().room_wakers);
+        self.room_waiters.fetch_sub(wakers.len(), Ordering::Relaxed);
+        self.room.notify_all();
+        for waker in wakers {
+            waker.wake();
+        }
+    }
+
+    /// Adds an admitted entry for which no thread waits, and finds a leader for it.
+    fn push_ticket(&self, mut queue: MutexGuard<'_, Queue>, entry: &Entry<'_>) -> Queued {
+        let queued = queue.push(entry, &self.options);
+        queue.tickets_need = queue.tickets_need.max(queued.needed);
+        // It is set and cleared under the lock.
+        if !self.is_pending.load(Ordering::Relaxed) {
+            self.is_pending.store(true, Ordering::Release);
+        }
+        // A leader that is at work chooses the next one itself.
+        let is_free = queue.is_free();
+        match &queue.commit_thread {
+            Some(commit_thread) if is_free => {
+                let commit_thread = commit_thread.clone();
+                drop(queue);
+                commit_thread.unpark();
+            }
+            None if !queue.has_thread && self.options.threads == Threads::Own => {
+                self.start_for_tickets(queue);
+            }
+            None if !queue.has_thread && is_free && !queue.full.is_empty() => self.lead(queue),
+            _ => self.join(queue),
+        }
+        queued
+    }
+
+    /// Locks the queue when it admits the entry.
+    fn admit(&self, entry: &Entry<'_>) -> Result<MutexGuard<'_, Queue>, Error> {
+        let mut queue = self.queue();
+        while !queue.admits(entry, &self.options)? {
+            if queue.is_free() && !queue.has_thread {
+                self.lead(queue);
+                queue = self.queue();
+            } else {
+                self.room_waiters.fetch_add(1, Ordering::Relaxed);
+                queue = self.room.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                self.room_waiters.fetch_sub(1, Ordering::Relaxed);
+            }
+        }
+        Ok(queue)
+    }
+}

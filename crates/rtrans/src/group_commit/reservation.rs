@@ -1,0 +1,140 @@
+//! Work that needs the store for itself, between two rounds: trims, marks, rollbacks, and closing the log.
+
+use std::sync::PoisonError;
+
+use super::Commit;
+use super::queue::{Queue, Turn};
+use super::round::Outcome;
+use crate::error::Error;
+use crate::options::Level;
+use crate::store::Store;
+use crate::sync::MutexGuard;
+use crate::tail_page::Tail;
+
+impl Commit {
+    /// Calls `work` with the store, after everything that was put in before has been written. The next round fills
+    /// meanwhile, so the work must change neither the next id nor the epoch.
+    pub(crate) fn with_store<T>(
+        &self,
+        work: impl FnOnce(&mut Store) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.reserve(Turn::Reserved, |store| self.work_on(store, work))
+    }
+
+    /// Like [`Commit::with_store`], but no record is accepted until the work is done.
+    pub(crate) fn without_appends<T>(
+        &self,
+        work: impl FnOnce(&mut Store) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.reserve(Turn::Exclusive, |store| self.work_on(store, work))
+    }
+
+    /// Calls `inspect` with the store between two rounds, also after a failure. It runs under the queue's lock.
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Store) -> T) -> Result<T, Error> {
+        let mut queue = self.wait_for_store();
+        queue.exclusive_waiters -= 1;
+        let inspected = queue.store.as_ref().map(inspect);
+        self.hand_over(queue);
+        inspected.ok_or(Error::Closed)
+    }
+
+    /// Like [`Commit::inspect`], but fails if the log is closed or has failed. What the store says then may never have
+    /// been durable, or another writer may have changed it.
+    pub(crate) fn ask<T>(&self, question: impl FnOnce(&Store) -> T) -> Result<T, Error> {
+        let answer = self.inspect(question);
+        self.expect_open().and(answer)
+    }
+
+    /// Refuses new entries, makes all others durable, and notes in `tail` that the log ends here.
+    pub(crate) fn finish(&self) -> Result<(), Error> {
+        self.queue().is_closing = true;
+        let finished = self.reserve(Turn::Exclusive, |store| {
+            self.work_on(store, Store::finish)?;
+            // Without the note the next start takes longer, and finds the same.
+            drop(self.tail.write_durably(&Tail { is_clean: true, ..store.tail() }));
+            self.queue().failure.get_or_insert(Error::Closed);
+            Ok(())
+        });
+        finished.map_err(Error::poison)
+    }
+
+    /// Accepts nothing from now on, ends the log's threads, and unlocks its directory. Nothing is written after that.
+    pub(crate) fn close(&self) {
+        self.queue().is_closing = true;
+        // This work cannot fail.
+        drop(self.reserve(Turn::Exclusive, |store| {
+            self.queue().failure.get_or_insert(Error::Closed);
+            self.jobs.finish();
+            self.tail.leave();
+            store.ownership().release();
+            Ok(())
+        }));
+        self.end_thread();
+    }
+
+    /// Checks the log, does some work on it, and lets `tail` show that before any later write.
+    fn work_on<T>(
+        &self,
+        store: &mut Store,
+        work: impl FnOnce(&mut Store) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.expect_open()?;
+        let done = self.expect_intact(store, Level::Os).and_then(|()| work(store));
+        self.write_tail(&store.tail(), done.as_ref().err());
+        self.jobs.put(store.take_jobs());
+        // The work has several steps. A step that got no file handle may leave the earlier ones done, so the error
+        // must not look like the harmless one of an append, after which the log is as before.
+        done.map_err(|error| match error {
+            Error::NoHandles(error) => Error::Io(error),
+            other => other,
+        })
+    }
+
+    /// Ends the open round, and calls `work` with the store. An error of the work may end the log.
+    fn reserve<T>(&self, turn: Turn, work: impl FnOnce(&mut Store) -> Result<T, Error>) -> Result<T, Error> {
+        let mut queue = self.wait_for_store();
+        queue.turn = turn;
+        if !queue.is_idle() {
+            self.round(queue);
+            queue = self.queue();
+        }
+        let mut store = queue.store.take().expect("nobody else takes a store that is reserved");
+        drop(queue);
+        let before = store.next();
+        let done = work(&mut store);
+        let has_moved = store.next() != before;
+        let mut queue = self.queue();
+        (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
+        queue.store = Some(store);
+        if let Some(error) =
+            done.as_ref().err().map(|error| error.clone().poison()).filter(Error::ends_writing)
+        {
+            queue.failure.get_or_insert(error);
+        }
+        // Entries that came during the work fail with it.
+        let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
+        queue.renumber();
+        queue.turn = Turn::Free;
+        queue.exclusive_waiters -= 1;
+        self.hand_over(queue);
+        if let Some(((round, waiters, claim), error)) = failed {
+            self.moved.end();
+            let ended_at = self.clock.monotonic();
+            round.end(Outcome { level: Level::Os, upto: 0, error: Some(error), claim, ended_at }, &waiters);
+        } else if has_moved {
+            self.moved.notify_all();
+        }
+        self.wake_room_waiters();
+        done
+    }
+
+    /// Waits until no round is under way, before the next one begins. The caller counts itself out again.
+    fn wait_for_store(&self) -> MutexGuard<'_, Queue> {
+        let mut queue = self.queue();
+        queue.exclusive_waiters += 1;
+        while !queue.is_at_rest() {
+            queue = self.idle.wait(queue).unwrap_or_else(PoisonError::into_inner);
+        }
+        queue
+    }
+}

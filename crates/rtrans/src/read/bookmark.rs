@@ -1,0 +1,172 @@
+//! `Bookmark`: the position of an open consumer, and every write of it. It is apart from the reading, so that a
+//! thread can do these writes for a future.
+
+use std::sync::Arc;
+
+use super::beginnings;
+use super::positions::{self, ConsumerName};
+use super::reader::Reader;
+use crate::control::{Control, Position};
+use crate::error::Error;
+use crate::group_commit::{Commit, Entry, Queued};
+use crate::ids::TransId;
+use crate::name_locks::NameLock;
+
+/// The position of a consumer, and what is needed to move it.
+#[derive(Clone)]
+pub(super) struct Bookmark {
+    pub(super) name: ConsumerName,
+    pub(super) reader: Reader,
+    /// The last record that the consumer returned, and the timeline on which that record was read.
+    pub(super) returned: (u64, u64),
+    pub(super) position: Position,
+    /// Trims already wait for this consumer.
+    pub(super) is_noted: bool,
+    /// The record at which reading has to continue, if a write has changed that.
+    pub(super) restart_at: Option<TransId>,
+    /// The error of a failed write of a position to the file. The position may look as if it were written,
+    /// and no later sync would report the failure.
+    pub(super) failure: Option<Error>,
+    pub(super) lock: Arc<NameLock>,
+}
+
+impl Bookmark {
+    pub(super) fn id(&self) -> Option<TransId> {
+        TransId::new(self.position.transid)
+    }
+
+    /// Makes trims wait for the consumer, which is about to read this record.
+    pub(super) fn note(&mut self, next: Option<TransId>) {
+        let has_begun =
+            next > Some(self.reader.first_id()) || self.returned.0 > 0 || self.position.transid > 0;
+        // A failure does not keep the consumer from reading. Its next commit reports the cause.
+        drop(if has_begun { self.set(self.id()) } else { self.begin() });
+    }
+
+    /// Sets the position before the first record that is left, durably.
+    pub(super) fn begin(&mut self) -> Result<(), Error> {
+        // This comes first, so that no crash leaves the position without its beginning.
+        let first = self.note_beginning();
+        let set = self.set(None);
+        // Trims wait for the consumer only from now on, and one may have come in between.
+        let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
+        let first = if is_same { first } else { self.note_beginning() };
+        if set.is_ok() || !self.is_noted {
+            self.restart_at = Some(first);
+        }
+        set
+    }
+
+    /// Moves the position forward, durably.
+    pub(super) fn advance(&mut self, id: TransId) -> Result<(), Error> {
+        self.expect_forward(id)?;
+        self.set(Some(id))
+    }
+
+    /// Moves the position forward with the next group commit. It does not wait for a round, not even for that of
+    /// the record.
+    pub(super) fn advance_with(&mut self, commit: &Commit, id: TransId) -> Result<Queued, Error> {
+        self.expect_forward(id)?;
+        let position = self.position_at(Some(id));
+        let expect_id =
+            TransId::new(position.transid).filter(|id| id.get() >= self.reader.segments.bounds().1);
+        let controls = [Control::Position { name: self.name.clone(), position }];
+        let queued = commit.put(Entry { controls: &controls, expect_id, ..Entry::default() })?;
+        self.position = position;
+        Ok(queued)
+    }
+
+    /// Sets the position durably, forward or back.
+    pub(super) fn set(&mut self, id: Option<TransId>) -> Result<(), Error> {
+        let position = self.checked_position_at(id)?;
+        match self.reader.commit() {
+            Some(commit) => {
+                let controls = [Control::Position { name: self.name.clone(), position }];
+                commit.put_and_wait(Entry { controls: &controls, ..Entry::default() })?;
+            }
+            None => self.put(position)?,
+        }
+        self.position = position;
+        self.is_noted = true;
+        Ok(())
+    }
+
+    /// Writes the position into the consumer's own file, whether or not this process writes the log.
+    pub(super) fn write_file(&mut self, id: Option<TransId>) -> Result<(), Error> {
+        let position = self.checked_position_at(id)?;
+        self.put(position)?;
+        self.position = position;
+        Ok(())
+    }
+
+    /// Stores that the consumer begins at the first record that is left, and returns that record.
+    fn note_beginning(&self) -> TransId {
+        let (first, disk) = (self.reader.first_id(), self.reader.segments.disk());
+        let write = || self.reader.expect_open().and_then(|()| beginnings::write(disk, &self.name, first));
+        // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
+        // that took nothing from the consumer.
+        drop(self.lock.while_held(write));
+        first
+    }
+
+    /// Writes and syncs a position in the consumer's own file. The sync is the commit point.
+    fn put(&mut self, position: Position) -> Result<(), Error> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        let disk = self.reader.segments.disk();
+        let written =
+            self.lock.while_held(|| positions::write(disk, &self.name, position)).map_err(Error::poison);
+        self.failure = written.as_ref().err().filter(|error| !error.is_harmless()).cloned();
+        if let Some(mut synced) = self.reader.synced() {
+            synced.remove(&self.name);
+            synced.extend(written.is_ok().then(|| (self.name.clone(), position)));
+        }
+        written
+    }
+
+    /// Returns [`Error::Backwards`] for a record before the position. Records that were rolled back do not count.
+    fn expect_forward(&self, id: TransId) -> Result<(), Error> {
+        if Some(id) >= self.id() {
+            return Ok(());
+        }
+        self.reader.expect_open()?;
+        if self.reader.commit().is_none() {
+            // Another process may have rolled the log back.
+            self.reader.refresh()?;
+        }
+        let position = self.position.rebased(&self.reader.segments.timelines().get());
+        match TransId::new(position.transid) {
+            Some(position) if position > id => Err(Error::Backwards { id, position }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Bookmark::position_at`], but returns [`Error::BeyondEnd`] if the record does not exist.
+    fn checked_position_at(&self, id: Option<TransId>) -> Result<Position, Error> {
+        if id > self.reader.last_seen() {
+            // The record may still be in memory only, where no reader sees it.
+            self.reader.refresh()?;
+            self.reader.expect_open()?;
+        }
+        let position = self.position_at(id);
+        // The last record counts even if it was trimmed in the meantime.
+        let last = TransId::new(self.reader.segments.bounds().1.saturating_sub(1));
+        match id.filter(|_| TransId::new(position.transid) > last) {
+            Some(id) => Err(Error::BeyondEnd { id, last }),
+            None => Ok(position),
+        }
+    }
+
+    /// Returns the position that follows the present one, at this record.
+    fn position_at(&self, id: Option<TransId>) -> Position {
+        let transid = id.map_or(0, TransId::get);
+        let generation = self.position.generation.saturating_add(1);
+        let timelines = self.reader.segments.timelines().get();
+        // A record that this consumer did not return was read elsewhere. It is assumed to be on the present
+        // timeline.
+        let (returned, timeline) = self.returned;
+        let timeline = if transid <= returned { timeline } else { timelines.current() };
+        Position { transid, generation, timeline, is_removed: false }.rebased(&timelines)
+    }
+}

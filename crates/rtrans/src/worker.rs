@@ -1,0 +1,101 @@
+//! `Worker`: does tasks one after the other, in a thread that exists only while there are some. A program with
+//! many idle logs has no threads for them.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fmt, thread};
+
+use host::{Scheduling, locked};
+
+/// How long a thread of a log waits for more work before it ends. Starting one takes about a thousandth of this.
+pub(crate) const IDLE_MAX: Duration = Duration::from_millis(100);
+
+/// A queue of tasks with its thread. All clones share them.
+#[derive(Clone)]
+pub(crate) struct Worker {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    name: &'static str,
+    scheduling: Scheduling,
+    state: Mutex<State>,
+    /// A task has come, the thread has to end, or it has ended.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    tasks: VecDeque<Box<dyn FnOnce() + Send>>,
+    /// Some thread does the tasks. It is true whenever there are any.
+    has_thread: bool,
+    /// Somebody waits for the end of that thread.
+    is_finishing: bool,
+}
+
+impl Worker {
+    pub(crate) fn new(name: &'static str, scheduling: Scheduling) -> Worker {
+        let shared = Shared { name, scheduling, state: Mutex::default(), changed: Condvar::new() };
+        Worker { shared: Arc::new(shared) }
+    }
+
+    /// Returns how many tasks have not begun yet.
+    pub(crate) fn waiting(&self) -> usize {
+        locked(&self.shared.state).tasks.len()
+    }
+
+    /// Adds a task. If the system has no thread for it, the caller does it.
+    pub(crate) fn put(&self, task: impl FnOnce() + Send + 'static) {
+        let mut state = locked(&self.shared.state);
+        state.tasks.push_back(Box::new(task));
+        let had_thread = std::mem::replace(&mut state.has_thread, true);
+        drop(state);
+        if had_thread {
+            self.shared.changed.notify_all();
+            return;
+        }
+        let shared = Arc::clone(&self.shared);
+        let started = thread::Builder::new().name(shared.name.to_owned()).spawn(move || {
+            shared.scheduling.apply_here();
+            shared.serve(IDLE_MAX);
+        });
+        if started.is_err() {
+            self.shared.serve(Duration::ZERO);
+        }
+    }
+
+    /// Waits until all tasks are done, and ends the thread. A later task starts another one.
+    pub(crate) fn finish(&self) {
+        let mut state = locked(&self.shared.state);
+        state.is_finishing = state.has_thread;
+        self.shared.changed.notify_all();
+        drop(self.shared.changed.wait_while(state, |state| state.is_finishing));
+    }
+}
+
+impl Shared {
+    fn serve(&self, idle_max: Duration) {
+        loop {
+            let is_idle = |state: &mut State| state.tasks.is_empty() && !state.is_finishing;
+            let waited = self.changed.wait_timeout_while(locked(&self.state), idle_max, is_idle);
+            let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let Some(task) = state.tasks.pop_front() else {
+                (state.has_thread, state.is_finishing) = (false, false);
+                drop(state);
+                self.changed.notify_all();
+                return;
+            };
+            drop(state);
+            // The panic was printed. Later tasks, and callers that wait for them, must not be left behind.
+            drop(catch_unwind(AssertUnwindSafe(task)));
+        }
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Worker({})", self.shared.name)
+    }
+}
