@@ -16,6 +16,7 @@ cases (all of them when none is named)
   recover   open after a kill: records validated in a second
   open      open a log of 64 files, and one of 2
   space     bytes on disk
+  idle      memory, threads, file handles and disk of 1,000 idle logs
   follow    another process learns of a record
   cursors   64 consumers that note how far they are
   seed      beside the published rates of the original Ruby program
@@ -32,9 +33,9 @@ options
   --dir PATH       a directory on the disk to be measured (/tmp/loghold-bench-log)";
 
 /// The cases, in the order in which they run.
-pub(crate) const CASES: [&str; 12] = [
-    "buffered", "durable", "rotation", "pressure", "read", "scan", "recover", "open", "space", "follow",
-    "cursors", "seed",
+pub(crate) const CASES: [&str; 13] = [
+    "buffered", "durable", "rotation", "pressure", "read", "scan", "recover", "open", "space", "idle",
+    "follow", "cursors", "seed",
 ];
 
 #[derive(Debug, Clone)]

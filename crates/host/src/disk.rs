@@ -242,6 +242,20 @@ impl Disk {
         self.at("look for", Path::new(""), |_| self.media.is_in_place())
     }
 
+    /// Gives up the file handle of the root, for all clones. The log needs this, so that a program can have more logs
+    /// than handles.
+    ///
+    /// Until [`Disk::wake`], each call opens the root by its path. It fails if that leads to another directory, or to
+    /// none.
+    pub fn rest(&self) {
+        self.media.rest();
+    }
+
+    /// Ends [`Disk::rest`].
+    pub fn wake(&self) -> io::Result<()> {
+        self.at("open the directory", Path::new(""), |_| self.media.wake())
+    }
+
     /// Locks a directory through the file `name`, which is created if it is missing, and begins with the
     /// owner's process id.
     ///

@@ -19,16 +19,32 @@ use rustix::io::{Errno, pread, pwrite, read, retry_on_intr};
 use rustix::process::{Pid, test_kill_process};
 
 use crate::clock::Clock;
-use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, is_remote, leads_to};
+use crate::real::{FILE_MODE, FileOwner, Mapped, ROOT_FLAGS, inode_of, is_remote, leads_to};
 
 /// The lock of a directory, from [`Disk::lock`](crate::Disk::lock). Dropping it unlocks.
 #[derive(Debug)]
 #[must_use = "the lock ends when this is dropped"]
 pub struct DirLock {
-    /// The lock of a whole tree. The others have nothing to look at.
-    pub(crate) tree: Option<RootLock>,
-    /// Any other lock. It ends when it is dropped.
-    pub(crate) _other: Option<Box<dyn fmt::Debug + Send + Sync>>,
+    pub(crate) held: Box<dyn Held>,
+}
+
+/// A lock that is held, and ends when it is dropped. Only that of a whole tree has anything to look at.
+pub(crate) trait Held: fmt::Debug + Send + Sync {
+    fn look(&self) -> Result<bool, Lost> {
+        Ok(true)
+    }
+
+    fn look_ahead(&self) -> Result<(), Lost> {
+        Ok(())
+    }
+
+    fn follow(&self, _dir: &Path) {}
+
+    fn rest(&mut self) {}
+
+    fn wake(&mut self) -> Result<(), Lost> {
+        Ok(())
+    }
 }
 
 impl DirLock {
@@ -43,7 +59,7 @@ impl DirLock {
     /// # Errors
     /// See [`Lost`]. The lock of [`Disk::lock`](crate::Disk::lock) checks nothing, and always returns `true`.
     pub fn look(&self) -> Result<bool, Lost> {
-        self.tree.as_ref().map_or(Ok(true), RootLock::look)
+        self.held.look()
     }
 
     /// Checks the same before a write, for less. It does so only if the last check was some time ago, but
@@ -52,14 +68,29 @@ impl DirLock {
     /// # Errors
     /// Those of [`DirLock::look`].
     pub fn look_ahead(&self) -> Result<(), Lost> {
-        self.tree.as_ref().map_or(Ok(()), RootLock::look_ahead)
+        self.held.look_ahead()
     }
 
     /// Sets the directory about which [`DirLock::look`] reports, instead of the previous one.
     pub fn follow(&self, dir: &Path) {
-        if let Some(tree) = &self.tree {
-            tree.follow(dir);
-        }
+        self.held.follow(dir);
+    }
+
+    /// Gives up the file handles of the lock of a tree. The log needs this, so that a program can have more logs than
+    /// handles. Until [`DirLock::wake`], nothing may be written, and every look fails.
+    ///
+    /// The file stays locked, because a map of it keeps it open. The directory does not, so another owner gets in if
+    /// the file is deleted, or cannot be mapped.
+    pub fn rest(&mut self) {
+        self.held.rest();
+    }
+
+    /// Ends [`DirLock::rest`]. The next look reports that something may have happened, and no directory is followed.
+    ///
+    /// # Errors
+    /// [`Lost::Taken`] also if another owner has come and gone. If there were no file handles, the lock still rests.
+    pub fn wake(&mut self) -> Result<(), Lost> {
+        self.held.wake()
     }
 }
 
@@ -127,6 +158,109 @@ const EVENT_BYTES: usize = 4096;
 /// Stands for no followed directory.
 const NOTHING: i32 = -1;
 
+/// The lock of a whole tree, with or without its handles.
+#[derive(Debug)]
+pub(crate) enum TreeLock {
+    Awake(RootLock),
+    Resting(RestingLock),
+}
+
+impl TreeLock {
+    fn awake(&self) -> Result<&RootLock, Lost> {
+        match self {
+            TreeLock::Awake(lock) => Ok(lock),
+            TreeLock::Resting(_) => Err(io::Error::other("the lock rests, so it cannot be checked").into()),
+        }
+    }
+}
+
+impl Held for TreeLock {
+    fn look(&self) -> Result<bool, Lost> {
+        self.awake()?.look()
+    }
+
+    fn look_ahead(&self) -> Result<(), Lost> {
+        self.awake()?.look_ahead()
+    }
+
+    fn follow(&self, dir: &Path) {
+        if let TreeLock::Awake(lock) = self {
+            lock.follow(dir);
+        }
+    }
+
+    fn rest(&mut self) {
+        if let TreeLock::Awake(lock) = self {
+            *self = TreeLock::Resting(RestingLock::of(lock));
+        }
+    }
+
+    fn wake(&mut self) -> Result<(), Lost> {
+        if let TreeLock::Resting(lock) = self {
+            *self = TreeLock::Awake(lock.wake()?);
+        }
+        Ok(())
+    }
+}
+
+/// What is left of the lock of a tree without its handles.
+#[derive(Debug)]
+pub(crate) struct RestingLock {
+    root: PathBuf,
+    name: PathBuf,
+    /// Which directory it is; `None` if that could not be found out.
+    dir: Option<(u64, u64)>,
+    signature: String,
+    /// Keeps the lock file open, and so locked. It is never read.
+    map: Option<Mapped>,
+}
+
+impl RestingLock {
+    /// Takes over from a lock that is about to be dropped.
+    fn of(lock: &RootLock) -> RestingLock {
+        let mut signed = locked(&lock.file);
+        let map = Mapped::new(&signed.lock.file.file, 1).ok();
+        if map.is_some() {
+            signed.lock.file.pid = None;
+        }
+        let (root, name, signature) = (lock.root.clone(), lock.name.clone(), signed.lock.signature.clone());
+        RestingLock { root, name, dir: inode_of(&lock.dir).ok(), signature, map }
+    }
+
+    fn wake(&mut self) -> Result<RootLock, Lost> {
+        let dir = match open(&self.root, ROOT_FLAGS, Mode::empty()) {
+            Err(Errno::NOENT | Errno::NOTDIR) => return Err(Lost::Moved),
+            dir => Flocked::new(dir?),
+        };
+        if Some(inode_of(&dir)?) != self.dir {
+            return Err(Lost::Moved);
+        }
+        let file = Flocked::new(open_lock_file(&dir, &self.name)?);
+        let mut lock = RealLock { file, signature: self.signature.clone() };
+        let taken = |lock: &RealLock| Lost::Taken { pid: owner(&lock.file) };
+        // The directory comes first. It keeps others out while the lock moves from the map to the new handle.
+        if retry_for(BUSY_MAX, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
+            || !lock.is_signed_in(&lock.file)
+        {
+            return Err(taken(&lock));
+        }
+        self.map = None;
+        let hold = || match retry_on_intr(|| flock(&lock.file, FlockOperation::NonBlockingLockExclusive)) {
+            Err(Errno::WOULDBLOCK) => Ok(None),
+            held => held.map(Some),
+        };
+        // A process that waits for the directory takes the file again and again, each time for a moment.
+        retry_for(BUSY_MAX, hold)?.ok_or_else(|| taken(&lock))?;
+        if text_of(&lock.file).is_some_and(|text| text.is_empty()) {
+            lock.sign();
+        }
+        let woken = RootLock::new(&self.root, &self.name, dir, lock);
+        // The signature was just compared, so the next check needs no further handle.
+        locked(&woken.file).seen = woken.seen()?;
+        Ok(woken)
+    }
+}
+
 /// The lock of a whole tree.
 #[derive(Debug)]
 pub(crate) struct RootLock {
@@ -183,24 +317,27 @@ impl RootLock {
         })?
         .ok_or(LockError::Held { pid: None })?;
         lock.sign();
-        let is_shared = is_remote(&dir);
-        let taken = RootLock {
-            root: root.to_owned(),
-            name: name.to_owned(),
-            dir,
-            file: Mutex::new(Signed { lock, seen: None }),
-            events: watch(root, name).ok(),
-            followed: AtomicI32::new(NOTHING),
-            is_owed: AtomicBool::new(false),
-            is_shared,
-            checked_at: AtomicU64::new(0),
-        };
+        let taken = RootLock::new(root, name, dir, lock);
         taken.check().map_err(|lost| match lost {
             Lost::Taken { pid } => LockError::Held { pid },
             Lost::Moved => LockError::Io(io::ErrorKind::NotFound.into()),
             Lost::Io(error) => LockError::Io(error),
         })?;
         Ok(taken)
+    }
+
+    fn new(root: &Path, name: &Path, dir: Flocked, lock: RealLock) -> RootLock {
+        RootLock {
+            root: root.to_owned(),
+            name: name.to_owned(),
+            is_shared: is_remote(&dir),
+            dir,
+            file: Mutex::new(Signed { lock, seen: None }),
+            events: watch(root, name).ok(),
+            followed: AtomicI32::new(NOTHING),
+            is_owed: AtomicBool::new(false),
+            checked_at: AtomicU64::new(0),
+        }
     }
 
     fn is_due(&self) -> bool {
@@ -225,15 +362,7 @@ impl RootLock {
             return Ok(());
         }
         // The file was not seen before, has changed, or is missing.
-        let how = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        let there = match openat(&self.dir, &self.name, how, Mode::empty()) {
-            Err(Errno::NOENT) => {
-                let made = openat(&self.dir, &self.name, how | OFlags::CREATE, FILE_MODE)?;
-                FileOwner::of(&self.dir)?.apply_to(&made);
-                made
-            }
-            there => there?,
-        };
+        let there = open_lock_file(&self.dir, &self.name)?;
         if !file.lock.is_of(&there)? {
             // Another process has deleted the file. The directory was locked all the time.
             file.lock = Self::relock(&there)?;
@@ -333,6 +462,19 @@ fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
     Ok(queue)
 }
 
+/// Opens the lock file of a tree that this process owns, and creates it if it was deleted.
+fn open_lock_file(dir: &Flocked, name: &Path) -> io::Result<OwnedFd> {
+    let how = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
+    match openat(dir, name, how, Mode::empty()) {
+        Err(Errno::NOENT) => {
+            let made = openat(dir, name, how | OFlags::CREATE, FILE_MODE)?;
+            FileOwner::of(dir)?.apply_to(&made);
+            Ok(made)
+        }
+        there => Ok(there?),
+    }
+}
+
 /// Returns true if no other process holds the directory.
 fn lock_dir(dir: &Flocked) -> bool {
     // NFS locks no directories, so the file must be enough.
@@ -400,6 +542,8 @@ pub(crate) struct RealLock {
     file: Flocked,
     signature: String,
 }
+
+impl Held for RealLock {}
 
 impl RealLock {
     pub(crate) fn take(file: OwnedFd) -> Result<RealLock, LockError> {

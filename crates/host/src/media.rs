@@ -40,6 +40,12 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
     /// Locks the root too, through a file in it.
     fn lock_tree(&self, path: &Path) -> Result<DirLock, LockError>;
     fn watch(&self, path: &Path) -> io::Result<Events>;
+    /// Closes the handle of the root, if there is one.
+    fn rest(&self) {}
+    /// Opens that handle again.
+    fn wake(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The bytes of one open file.

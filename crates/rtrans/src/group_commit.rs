@@ -15,7 +15,7 @@
 //! | Where | What |
 //! |---|---|
 //! | [`admission`] | how an entry gets into the open round, and waits for room |
-//! | [`reservation`] | work that needs the store for itself: trims, rollbacks, closing |
+//! | [`reservation`] | work that needs the store for itself: trims, rollbacks, resting, closing |
 //! | [`own_thread`] | the thread that leads the rounds of tickets, for as long as there are some |
 
 mod admission;
@@ -254,7 +254,8 @@ impl Commit {
         let failure = queue.failure.clone();
         drop(queue);
         let is_open = failure.is_none();
-        let mut error = failure.or_else(|| self.expect_intact(&store, level).err());
+        let mut error =
+            failure.or_else(|| self.wake(&mut store).and_then(|()| self.expect_intact(&store, level)).err());
         let mut synced = None;
         let before = store.next();
         for mut batch in outgoing {

@@ -26,6 +26,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Many logs
+//!
+//! An idle log has no thread, and a small one takes a quarter of a mebibyte of disk. After [`Log::rest`] it has no file
+//! handle either.
+//!
 //! # Features
 //!
 //! - `async` adds futures for any runtime. A [`Ticket`] is a future, and a [`Follow`] is a stream. `Log::enqueue`,

@@ -254,6 +254,22 @@ impl Log {
         commit.after_sync(synced.await)
     }
 
+    /// Makes all records durable, and gives up the log's file handles and buffers, for programs that have many logs.
+    ///
+    /// The log stays open. The next call that writes takes again what it needs, and fails with [`Error::NoHandles`] if
+    /// it cannot, which does no harm. Reads leave the log at rest, though those of format 1 keep their files open until
+    /// this is called again. Each open consumer keeps one handle.
+    ///
+    /// The log also stays locked, so a second writer is refused. One can get in only if the file `LOCK` is deleted
+    /// meanwhile, or if the file system cannot map it into memory. This writer then finds the other one's traces before
+    /// it writes anything, and fails for good with [`Error::Locked`] or [`Error::Replaced`].
+    ///
+    /// # Errors
+    /// As of [`Log::append`].
+    pub fn rest(&self) -> Result<(), Error> {
+        self.inner.commit.rest()
+    }
+
     /// Returns the reader, which can be cloned. After the log is closed, it still reads the records up to there.
     pub fn reader(&self) -> &Reader {
         &self.inner.reader

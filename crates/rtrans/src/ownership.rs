@@ -12,12 +12,31 @@ use crate::witness::{Scrutiny, replaced};
 #[derive(Debug)]
 pub(crate) struct Ownership {
     lock: Option<DirLock>,
+    /// The writer may have none of its files open, and has written nothing that is not durable.
+    pub(crate) is_resting: bool,
     disk: Disk,
 }
 
 impl Ownership {
     pub(crate) fn new(disk: &Disk, lock: DirLock) -> Ownership {
-        Ownership { lock: Some(lock), disk: disk.clone() }
+        Ownership { lock: Some(lock), is_resting: false, disk: disk.clone() }
+    }
+
+    /// Gives up the handles of the lock and of the directory. The directory stays locked.
+    pub(crate) fn rest(&mut self) {
+        self.is_resting = true;
+        self.lock.iter_mut().for_each(DirLock::rest);
+        self.disk.rest();
+    }
+
+    /// Takes those handles again. The log still counts as resting, until its files are open too.
+    ///
+    /// # Errors
+    /// Those of [`Ownership::expect`]. After [`Error::NoHandles`] the call can be repeated.
+    pub(crate) fn wake(&mut self) -> Result<(), Error> {
+        let woken = self.lock.as_mut().ok_or(Error::Closed)?.wake();
+        woken.map_err(|lost| self.error_of(lost))?;
+        Ok(self.disk.wake()?)
     }
 
     /// Unlocks the directory. Every later check fails.

@@ -90,6 +90,9 @@ impl Store {
     /// Makes everything durable that was written, and then readable. Errors are never harmless: after one,
     /// nothing since the last sync counts as durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
+        if self.ownership().is_resting {
+            return Ok(());
+        }
         let synced = match self {
             Store::Format1(one) => one.sync(),
             Store::Format2(writer) => writer.sync(),
@@ -114,6 +117,26 @@ impl Store {
             one.writer.finish().map_err(Error::unclean)?;
         }
         Ok(())
+    }
+
+    /// Closes all files. What was written to them is durable, or the log has failed.
+    pub(crate) fn close_files(&mut self) {
+        match self {
+            Store::Format1(one) => {
+                one.followed = None;
+                one.positions.clear();
+                one.writer.rest();
+            }
+            Store::Format2(writer) => writer.rest(),
+        }
+    }
+
+    /// Opens the files again that new records need. It can be repeated after a harmless error.
+    pub(crate) fn open_files(&mut self) -> Result<(), Error> {
+        match self {
+            Store::Format1(one) => one.writer.wake(),
+            Store::Format2(writer) => writer.wake(),
+        }
     }
 
     pub(crate) fn ownership(&mut self) -> &mut Ownership {

@@ -8,14 +8,15 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use host::{Disk, File, if_there};
+use host::{Disk, File, if_there, locked};
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 use crate::error::Error;
 use crate::rewrite::rewrite;
-use crate::witness::replaced;
+use crate::witness::{reopen, replaced};
 
 /// The name of the file.
 pub(crate) const TAIL: &str = "tail";
@@ -110,7 +111,8 @@ fn read_from(file: &File) -> io::Result<Option<Tail>> {
 #[derive(Debug)]
 pub(crate) struct TailPage {
     disk: Disk,
-    file: File,
+    /// `None` while the log rests, and after it was closed. Only the owner of the store uses it.
+    file: Mutex<Option<File>>,
     inode: (u64, u64),
     /// The last write has succeeded. The file is attended only then. Only the owner of the store changes this.
     is_current: AtomicBool,
@@ -127,18 +129,24 @@ impl TailPage {
             file
         };
         let inode = file.identify()?.inode;
-        Ok(TailPage { disk: disk.clone(), file, inode, is_current: AtomicBool::new(false) })
+        Ok(TailPage {
+            disk: disk.clone(),
+            file: Mutex::new(Some(file)),
+            inode,
+            is_current: AtomicBool::new(false),
+        })
     }
 
     /// Writes the file, which wakes readers in other processes. If this fails, they miss a wake-up and sync
     /// records themselves, and the next start takes longer, but nothing else is lost.
     pub(crate) fn write(&self, tail: &Tail) -> io::Result<()> {
-        let written = self.file.write_all_at(&tail.encode(), 0);
+        let file = self.file()?;
+        let written = file.write_all_at(&tail.encode(), 0);
         if written.is_err() {
             self.leave();
         } else if !self.is_current.swap(true, Ordering::Relaxed) {
             // If the system has no such locks, readers sync records themselves.
-            drop(self.file.attend());
+            drop(file.attend());
         }
         written
     }
@@ -146,7 +154,23 @@ impl TailPage {
     /// Shows to readers that the file is no longer kept up to date.
     pub(crate) fn leave(&self) {
         self.is_current.store(false, Ordering::Relaxed);
-        self.file.leave();
+        locked(&self.file).iter().for_each(File::leave);
+    }
+
+    /// Closes the file. Its content stays true, and [`TailPage::expect_intact`] still expects it.
+    pub(crate) fn rest(&self) {
+        locked(&self.file).take().iter().for_each(File::leave);
+    }
+
+    /// Opens the file again. Returns [`Error::Replaced`] if another file has its name, or none.
+    pub(crate) fn wake(&self) -> Result<(), Error> {
+        let file = reopen(&self.disk, Path::new(TAIL), self.inode)?;
+        if self.is_current.load(Ordering::Relaxed) {
+            // If the system has no such locks, readers sync records themselves.
+            drop(file.attend());
+        }
+        *locked(&self.file) = Some(file);
+        Ok(())
     }
 
     /// Returns [`Error::Replaced`] if the file is not the one that was written last, with this content. Readers
@@ -155,7 +179,7 @@ impl TailPage {
         let path = Path::new(TAIL);
         let is_in_place = if_there(self.disk.identify(path))?.is_some_and(|there| there.inode == self.inode);
         let is_known = self.is_current.load(Ordering::Relaxed);
-        if is_in_place && (!is_known || read_from(&self.file)? == Some(*written)) {
+        if is_in_place && (!is_known || read_from(&self.file()?)? == Some(*written)) {
             return Ok(());
         }
         Err(replaced(&self.disk, path))
@@ -165,13 +189,17 @@ impl TailPage {
     /// sync might leave the old content on disk for ever.
     pub(crate) fn rewrite(&self, tail: &Tail) -> Result<(), Error> {
         self.write(tail)?;
-        rewrite(&self.file, 0)
+        rewrite(&self.file()?, 0)
     }
 
     /// Writes the file durably when the log is closed.
     pub(crate) fn write_durably(&self, tail: &Tail) -> io::Result<()> {
         self.write(tail)?;
-        self.file.sync()
+        self.file()?.sync()
+    }
+
+    fn file(&self) -> io::Result<File> {
+        locked(&self.file).clone().ok_or_else(|| io::Error::other("the file `tail` is closed"))
     }
 }
 

@@ -3,6 +3,7 @@
 //! A handle stays usable whatever happens to its file. Without these checks, records would be written, synced and
 //! acknowledged in a file in which no reader finds them.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use host::{Disk, File, Identity, if_there};
@@ -24,7 +25,8 @@ pub(crate) enum Scrutiny {
 /// A file that the writer has open.
 #[derive(Debug)]
 pub(crate) struct Witness {
-    pub(crate) file: File,
+    /// `None` while the log rests.
+    file: Option<File>,
     path: PathBuf,
     /// Which file it is, and the length that it has at least.
     known: Identity,
@@ -36,7 +38,36 @@ pub(crate) struct Witness {
 
 impl Witness {
     pub(crate) fn new(path: &Path, file: File) -> Result<Witness, Error> {
-        Ok(Witness { known: file.identify()?, file, path: path.to_owned(), mark: Vec::new(), mark_at: 0 })
+        Ok(Witness {
+            known: file.identify()?,
+            file: Some(file),
+            path: path.to_owned(),
+            mark: Vec::new(),
+            mark_at: 0,
+        })
+    }
+
+    pub(crate) fn file(&self) -> io::Result<&File> {
+        self.file.as_ref().ok_or_else(|| io::Error::other("bug: a file is used while its log rests"))
+    }
+
+    /// Returns the length that the file has at least.
+    pub(crate) fn len(&self) -> u64 {
+        self.known.len
+    }
+
+    /// Closes the file, and remembers what must be true of it. A later sync might miss a failure of earlier writes,
+    /// so these must be durable, or given up.
+    pub(crate) fn rest(&mut self) {
+        self.file = None;
+    }
+
+    /// Opens the file again. Returns [`Error::Replaced`] if another file has its name, or none.
+    pub(crate) fn wake(&mut self, disk: &Disk) -> Result<(), Error> {
+        if self.file.is_none() {
+            self.file = Some(reopen(disk, &self.path, self.known.inode)?);
+        }
+        Ok(())
     }
 
     /// Notes a write that has succeeded.
@@ -50,7 +81,7 @@ impl Witness {
     /// Takes the bytes before an offset for the last write, in a file that an earlier writer has written.
     pub(crate) fn note_end(&mut self, end: u64) -> Result<(), Error> {
         let (mut bytes, offset) = ([0; MARK_BYTES], end.saturating_sub(MARK_BYTES as u64));
-        if self.file.read_up_to_at(&mut bytes, offset)? == MARK_BYTES {
+        if self.file()?.read_up_to_at(&mut bytes, offset)? == MARK_BYTES {
             self.note_write(&bytes, offset);
         }
         Ok(())
@@ -67,7 +98,7 @@ impl Witness {
     /// Returns [`Error::Replaced`] if another program has changed the file.
     pub(crate) fn expect_intact(&self, disk: &Disk, scrutiny: Scrutiny) -> Result<(), Error> {
         let is_intact = match scrutiny {
-            Scrutiny::Length => self.file.len()? >= self.known.len,
+            Scrutiny::Length => self.file()?.len()? >= self.known.len,
             Scrutiny::Whole => self.is_in_place(disk)? && self.has_mark()?,
         };
         if is_intact { Ok(()) } else { Err(replaced(disk, &self.path)) }
@@ -81,7 +112,15 @@ impl Witness {
     fn has_mark(&self) -> Result<bool, Error> {
         let mut bytes = [0; MARK_BYTES];
         let bytes = bytes.get_mut(..self.mark.len()).unwrap_or_default();
-        Ok(self.file.read_up_to_at(bytes, self.mark_at)? == bytes.len() && *bytes == *self.mark)
+        Ok(self.file()?.read_up_to_at(bytes, self.mark_at)? == bytes.len() && *bytes == *self.mark)
+    }
+}
+
+/// Opens a file for writing that the writer had open before. Returns [`Error::Replaced`] if it is no longer there.
+pub(crate) fn reopen(disk: &Disk, path: &Path, inode: (u64, u64)) -> Result<File, Error> {
+    match if_there(disk.edit_file(path))? {
+        Some(file) if file.identify()?.inode == inode => Ok(file),
+        _ => Err(replaced(disk, path)),
     }
 }
 

@@ -428,7 +428,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/rtrans/src/tail_page.rs",
         kinds: &[Locks],
-        reason: "one flag that says whether the file is up to date, passed from each leader of a commit to the next",
+        reason: "the open file, and whether it is up to date, passed from each leader of a commit to the next",
     },
     Allowed {
         file: "crates/rtrans/src/metrics.rs",

@@ -15,6 +15,7 @@ mod buffered;
 mod cursors;
 mod durable;
 mod follow;
+mod idle;
 mod open;
 mod pressure;
 mod read;
@@ -38,6 +39,7 @@ pub(crate) fn run(case: &str, options: &Options, sheet: &mut Sheet) -> Outcome<(
         "recover" => recover::run(options, sheet),
         "open" => open::run(options, sheet),
         "space" => space::run(options, sheet),
+        "idle" => idle::run(options, sheet),
         "follow" => follow::run(options, sheet),
         "cursors" => cursors::run(options, sheet),
         "seed" => seed::run(options, sheet),

@@ -249,7 +249,7 @@ pub(super) fn regular(fd: OwnedFd) -> io::Result<fs::File> {
 pub(crate) struct Mapped(Mmap);
 
 impl Mapped {
-    fn new(file: &fs::File, len: u64) -> io::Result<Mapped> {
+    pub(crate) fn new(file: &impl AsRawFd, len: u64) -> io::Result<Mapped> {
         let len = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
         // SAFETY: the bytes may change under the map when the log's writer reuses a file, so they are never
         // lent. `copy_at` is the only access. It copies plain bytes, of which every pattern is valid, and
@@ -271,6 +271,12 @@ impl Mapped {
         buffer.copy_from_slice(self.0.get(start..end)?);
         Some(())
     }
+}
+
+/// Returns the numbers of the file system and of the file.
+pub(crate) fn inode_of(open: impl AsFd) -> io::Result<(u64, u64)> {
+    let stat = fstat(open)?;
+    Ok((stat.st_dev, stat.st_ino))
 }
 
 /// Returns true if a path leads to this open directory.

@@ -15,8 +15,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
@@ -29,12 +29,12 @@ use rustix::process::geteuid;
 
 use crate::disk::{Entry, Kind, Open, Space, Stat, invalid, not_regular, split};
 use crate::file::Identity;
-use crate::lock::{DirLock, LockError, RealLock, RootLock};
+use crate::lock::{DirLock, LockError, RealLock, RootLock, TreeLock};
 use crate::media::{Content, Media, Onto};
 use crate::real::file::{RealFile, regular};
 use crate::watch::Events;
 
-pub(crate) use file::{Mapped, leads_to};
+pub(crate) use file::{Mapped, inode_of, leads_to};
 
 /// The permissions of new directories and files. The process's umask reduces them, and the root is closed to
 /// others in any case.
@@ -86,7 +86,7 @@ pub(crate) struct Real {
 impl Real {
     pub(crate) fn open(root: &Path) -> io::Result<Real> {
         let beneath = Beneath::open(root)?;
-        let file_owner = FileOwner::of(beneath.root())?;
+        let file_owner = FileOwner::of(beneath.root()?)?;
         Ok(Real { root: root.to_owned(), beneath, file_owner, keeps_access_times: AtomicBool::new(true) })
     }
 
@@ -148,7 +148,7 @@ impl Media for Real {
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let stat = if path.as_os_str().is_empty() {
-            fstat(self.beneath.root())?
+            fstat(self.beneath.root()?)?
         } else {
             let (parent, name) = self.beneath.parent(path)?;
             retry_on_intr(|| statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW))?
@@ -206,15 +206,17 @@ impl Media for Real {
     }
 
     fn keeps_names(&self) -> io::Result<bool> {
-        sync_names(self.beneath.root())
+        sync_names(self.beneath.root()?)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        Ok(retry_on_intr(|| syncfs(self.beneath.root()))?)
+        let root = self.beneath.root()?;
+        Ok(retry_on_intr(|| syncfs(&root))?)
     }
 
     fn space(&self) -> io::Result<Space> {
-        let stat = retry_on_intr(|| fstatvfs(self.beneath.root()))?;
+        let root = self.beneath.root()?;
+        let stat = retry_on_intr(|| fstatvfs(&root))?;
         if stat.f_blocks == 0 {
             // The file system does not say, like a tmpfs without a limit and some of FUSE.
             return Ok(Space { free: u64::MAX, total: u64::MAX });
@@ -224,32 +226,41 @@ impl Media for Real {
     }
 
     fn file_system(&self) -> io::Result<&'static str> {
-        file_system_of(self.beneath.root())
+        file_system_of(self.beneath.root()?)
     }
 
     fn identify(&self, path: &Path) -> io::Result<Identity> {
-        identity::of_path(self.beneath.root(), path)
+        identity::of_path(self.beneath.root()?.as_fd(), path)
     }
 
     fn is_in_place(&self) -> io::Result<bool> {
-        leads_to(&self.root, self.beneath.root())
+        self.beneath.find_root()?.map_or(Ok(false), |root| leads_to(&self.root, root))
     }
 
     fn lock(&self, path: &Path) -> Result<DirLock, LockError> {
         let file = self.open_or_create(path).and_then(regular).map_err(LockError::Io)?;
-        Ok(DirLock { tree: None, _other: Some(Box::new(RealLock::take(file.into())?)) })
+        Ok(DirLock { held: Box::new(RealLock::take(file.into())?) })
     }
 
     fn lock_tree(&self, path: &Path) -> Result<DirLock, LockError> {
         let open = || Ok(regular(self.open_or_create(path)?)?.into());
-        let tree = RootLock::take(&self.root, self.beneath.root(), path, open)?;
-        Ok(DirLock { tree: Some(tree), _other: None })
+        let tree = RootLock::take(&self.root, self.beneath.root().map_err(LockError::Io)?, path, open)?;
+        Ok(DirLock { held: Box::new(TreeLock::Awake(tree)) })
     }
 
     fn watch(&self, path: &Path) -> io::Result<Events> {
         // inotify needs a path and takes no descriptor. A watch says only that it is time to check the file,
         // so a symbolic link on the way can mislead a wait, but never a read.
         Events::of(&self.root.join(path))
+    }
+
+    fn rest(&self) {
+        self.beneath.keep(None);
+    }
+
+    fn wake(&self) -> io::Result<()> {
+        self.beneath.keep(Some(self.beneath.root()?));
+        Ok(())
     }
 }
 
@@ -403,7 +414,11 @@ const DIR_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
 /// it.
 #[derive(Debug)]
 pub(crate) struct Beneath {
-    root: OwnedFd,
+    /// `None` while the disk rests. It is locked only to get or to replace it.
+    root: RwLock<Option<Arc<OwnedFd>>>,
+    /// Where the root is opened then, and which directory has to be there.
+    path: PathBuf,
+    inode: (u64, u64),
     resolve: Resolve,
 }
 
@@ -418,27 +433,46 @@ enum Resolve {
 }
 
 impl Beneath {
-    pub(crate) fn open(root: &Path) -> io::Result<Beneath> {
-        let root = open(root, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    pub(crate) fn open(path: &Path) -> io::Result<Beneath> {
+        let root = open(path, ROOT_FLAGS, Mode::empty())?;
         let probe = openat2(&root, ".", DIR_FLAGS | OFlags::CLOEXEC, Mode::empty(), beneath());
         let resolve = if probe.is_ok() { Resolve::Kernel } else { Resolve::Walk };
-        Ok(Beneath { root, resolve })
+        let inode = inode_of(&root)?;
+        Ok(Beneath { root: RwLock::new(Some(Arc::new(root))), path: path.to_owned(), inode, resolve })
     }
 
-    pub(crate) fn root(&self) -> BorrowedFd<'_> {
-        self.root.as_fd()
+    pub(crate) fn root(&self) -> io::Result<Arc<OwnedFd>> {
+        // With `NotFound`, callers would take every file for one that was never there.
+        self.find_root()?.ok_or_else(|| io::Error::other("its directory was moved, removed or replaced"))
+    }
+
+    /// Returns the root; `None` if the disk rests and the root is no longer in its place.
+    pub(crate) fn find_root(&self) -> io::Result<Option<Arc<OwnedFd>>> {
+        if let Some(root) = &*self.root.read().unwrap_or_else(PoisonError::into_inner) {
+            return Ok(Some(Arc::clone(root)));
+        }
+        let root = match open(&self.path, ROOT_FLAGS, Mode::empty()) {
+            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
+            root => root?,
+        };
+        Ok((inode_of(&root)? == self.inode).then(|| Arc::new(root)))
+    }
+
+    /// Sets the handle of the root that stays open between calls.
+    pub(crate) fn keep(&self, root: Option<Arc<OwnedFd>>) {
+        *self.root.write().unwrap_or_else(PoisonError::into_inner) = root;
     }
 
     /// Opens a path; the empty one is the root. The flags need no `NOFOLLOW`, because links are never
     /// followed.
     pub(crate) fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
-        let flags = flags | OFlags::CLOEXEC;
+        let (root, flags) = (self.root()?, flags | OFlags::CLOEXEC);
         let opened = match self.resolve {
             Resolve::Kernel => {
                 let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-                retry_on_intr(|| openat2(&self.root, path, flags, mode, beneath()))
+                retry_on_intr(|| openat2(&root, path, flags, mode, beneath()))
             }
-            Resolve::Walk => self.walk(path, flags, mode),
+            Resolve::Walk => Beneath::walk(&root, path, flags, mode),
         };
         opened.map_err(|errno| if errno == Errno::LOOP { link_refused() } else { errno.into() })
     }
@@ -450,18 +484,18 @@ impl Beneath {
         Ok((self.open_at(parent, DIR_FLAGS, Mode::empty())?, Path::new(name)))
     }
 
-    fn walk(&self, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
+    fn walk(root: &OwnedFd, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
         let mut dir: Option<OwnedFd> = None;
         let mut components = path.components().peekable();
         while let Some(component) = components.next() {
-            let at = dir.as_ref().unwrap_or(&self.root).as_fd();
+            let at = dir.as_ref().unwrap_or(root).as_fd();
             let name = Path::new(component.as_os_str());
             if components.peek().is_none() {
                 return open_component(at, name, flags, mode);
             }
             dir = Some(open_component(at, name, DIR_FLAGS | OFlags::CLOEXEC, Mode::empty())?);
         }
-        open_component(self.root.as_fd(), Path::new("."), flags, mode)
+        open_component(root.as_fd(), Path::new("."), flags, mode)
     }
 }
 

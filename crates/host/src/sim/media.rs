@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use crate::blocks::Blocks;
 use crate::disk::{Entry, Open, Space, Stat, invalid};
 use crate::file::Identity;
-use crate::lock::{DirLock, LockError};
+use crate::lock::{DirLock, Held, LockError};
 use crate::media::{Content, Media, Onto};
 use crate::real::Mapped;
 use crate::sim::SimDisk;
@@ -187,7 +187,7 @@ impl Media for SimMedia {
         match taken {
             Ok(Some(id)) => {
                 let lock = SimLock { media: self.clone(), id };
-                Ok(DirLock { tree: None, _other: Some(Box::new(lock)) })
+                Ok(DirLock { held: Box::new(lock) })
             }
             // No other process can use a simulated disk.
             Ok(None) => Err(LockError::Held { pid: Some(process::id()) }),
@@ -364,6 +364,8 @@ struct SimLock {
     media: SimMedia,
     id: FileId,
 }
+
+impl Held for SimLock {}
 
 impl Drop for SimLock {
     fn drop(&mut self) {

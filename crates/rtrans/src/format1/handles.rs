@@ -51,7 +51,7 @@ impl Handle {
     fn pad(&mut self, len_max: u64) {
         if let Some(zeros) = self.padding.extend(len_max) {
             let bytes = vec![0; usize::try_from(zeros.end.saturating_sub(zeros.start)).unwrap_or(0)];
-            self.witness.file.write_all_at(&bytes, zeros.start).unwrap_or_default();
+            self.witness.file().and_then(|file| file.write_all_at(&bytes, zeros.start)).unwrap_or_default();
         }
     }
 
@@ -59,7 +59,7 @@ impl Handle {
     fn cut_padding(&mut self) {
         if let Some(len) = self.padding.cut() {
             self.witness.note_cut(len);
-            self.witness.file.set_len(len).unwrap_or_default();
+            self.witness.file().and_then(|file| file.set_len(len)).unwrap_or_default();
         }
     }
 }
@@ -105,6 +105,15 @@ impl Handles {
         Ok(())
     }
 
+    /// Closes the files, and remembers them for [`Handles::wake`].
+    pub(crate) fn rest(&mut self) {
+        self.open.iter_mut().for_each(|handle| handle.witness.rest());
+    }
+
+    pub(crate) fn wake(&mut self) -> Result<(), Error> {
+        self.open.iter_mut().try_for_each(|handle| handle.witness.wake(&self.disk))
+    }
+
     /// Writes to a file, and creates it if it is missing.
     pub(crate) fn write(&mut self, key: Key, bytes: &[u8], offset: u64) -> Result<(), Error> {
         let index = match self.open.iter().rposition(|handle| handle.key == key) {
@@ -113,7 +122,7 @@ impl Handles {
         };
         let handle = self.open.get_mut(index).ok_or_else(|| io::Error::other("no such handle"))?;
         handle.is_synced = false;
-        handle.witness.file.write_all_at(bytes, offset)?;
+        handle.witness.file()?.write_all_at(bytes, offset)?;
         handle.witness.note_write(bytes, offset);
         handle.padding.note(offset, bytes.len());
         Ok(())
@@ -134,7 +143,7 @@ impl Handles {
         for handle in kept.iter_mut().filter(|handle| !handle.is_synced) {
             handle.pad(self.form.len_max(handle.key));
         }
-        self.take_unsynced().sync(File::sync).map_err(Error::unclean)?;
+        self.take_unsynced()?.sync(File::sync).map_err(Error::unclean)?;
         self.open.drain(..closed);
         for handle in &mut self.open {
             handle.is_synced = true;
@@ -162,7 +171,7 @@ impl Handles {
     /// Those of [`Handles::sync`].
     pub(crate) fn rotate(&mut self) -> Result<(), Error> {
         self.cut_padding();
-        let unsynced = Arc::new(self.take_unsynced());
+        let unsynced = Arc::new(self.take_unsynced()?);
         self.open.clear();
         self.pending_sync.finish().map_err(Error::unclean)?;
         if unsynced.files.is_empty() && unsynced.dirs.is_empty() {
@@ -187,13 +196,15 @@ impl Handles {
         Ok(())
     }
 
-    fn take_unsynced(&mut self) -> Unsynced {
+    fn take_unsynced(&mut self) -> io::Result<Unsynced> {
         let unsynced = self.open.iter().filter(|handle| !handle.is_synced);
-        Unsynced {
+        Ok(Unsynced {
             disk: self.disk.clone(),
-            files: unsynced.map(|handle| (handle.key, handle.witness.file.clone())).collect(),
+            files: unsynced
+                .map(|handle| Ok((handle.key, handle.witness.file()?.clone())))
+                .collect::<io::Result<_>>()?,
             dirs: std::mem::take(&mut self.unsynced_dirs),
-        }
+        })
     }
 
     fn open(&mut self, key: Key) -> Result<usize, Error> {

@@ -80,6 +80,18 @@ impl Writer {
         self.handles.open_existing(self.slot_of(self.cursor.next)?.key())
     }
 
+    /// Closes all files, also those of readers, and frees the buffers.
+    pub(crate) fn rest(&mut self) {
+        self.handles.rest();
+        self.segments.files.forget_all();
+        (self.data, self.index) = (WriteBuffer::default(), WriteBuffer::default());
+    }
+
+    /// Opens the files again that were being written.
+    pub(crate) fn wake(&mut self) -> Result<(), Error> {
+        self.handles.wake()
+    }
+
     /// Returns [`Error::Replaced`] if another program has changed a file that is being written.
     pub(crate) fn expect_intact(&self, scrutiny: Scrutiny) -> Result<(), Error> {
         self.handles.expect_intact(scrutiny)

@@ -14,6 +14,10 @@ use crate::format2::segment_head::SegmentHead;
 use crate::names::numbered;
 use crate::parameters::Parameters;
 use crate::store::{WRITE_BYTES, in_pieces};
+use crate::witness::{Scrutiny, Witness};
+
+/// The length of the first file of a log, which is all the space that a small log takes. Later files grow from it.
+pub(super) const FIRST_BYTES: u64 = 256 << 10;
 
 /// The length of a file that the writer waits for, because none was prepared. It is short, because it is filled
 /// with zeros at once.
@@ -29,9 +33,9 @@ pub(crate) enum BackgroundJob {
     Index(Arc<Segment>),
     /// Read a full data file, whose records end before `end`, and write its missing index.
     Reindex { head: SegmentHead, end: u64 },
-    /// Prepare the data file with this number. If it is filled with zeros, later syncs of it write no
+    /// Prepare the data file with this number and length. If it is filled with zeros, later syncs of it write no
     /// metadata.
-    Prepare { number: u64, is_zeroed: bool },
+    Prepare { number: u64, len: u64, is_zeroed: bool },
     /// Remove these data files and their indexes, or keep some of the files to be used again.
     Retire(Vec<u64>),
 }
@@ -50,7 +54,7 @@ pub(crate) struct SegmentPool {
 #[derive(Debug, Default)]
 struct Stock {
     /// A data file that is ready to be written, and its number. It has its length, and its name is durable.
-    spare: Option<(u64, File)>,
+    spare: Option<(u64, Witness)>,
     /// The file that is being prepared. No other thread touches its name until this is done.
     preparing: Option<u64>,
     /// The writer is waiting for this file, so the rest of it is not filled with zeros.
@@ -78,8 +82,8 @@ impl SegmentPool {
     }
 
     /// Returns the prepared file with this number, or creates one: a short one that is filled with zeros, or
-    /// a long one.
-    pub(crate) fn take(&self, number: u64, len: u64, is_zeroed: bool) -> Result<File, Error> {
+    /// one of the planned length. In any case it has at least `len` bytes.
+    pub(crate) fn take(&self, number: u64, len: u64, planned: u64, is_zeroed: bool) -> Result<File, Error> {
         let mut stock = self.stock.lock().unwrap_or_else(PoisonError::into_inner);
         while stock.preparing == Some(number) {
             stock.is_urgent = true;
@@ -92,33 +96,33 @@ impl SegmentPool {
         // From now on the file is the writer's. A late job to prepare it must not take its name away.
         stock.taken = stock.taken.max(number.saturating_add(1));
         drop(stock);
-        let usual = self.parameters.max_size_data_file;
-        if let Some((_, file)) = spare.filter(|(_, file)| len <= usual && self.is_intact(number, file)) {
-            return Ok(file);
+        // Another program may have cut, replaced or removed the prepared file. It has no records yet, so another
+        // one can take its place.
+        if let Some((_, mut spare)) = spare.filter(|(_, spare)| len <= spare.len())
+            && spare.wake(&self.disk).and_then(|()| spare.expect_intact(&self.disk, Scrutiny::Whole)).is_ok()
+        {
+            return Ok(spare.file()?.clone());
         }
-        let short = usual.min(SHORT_BYTES);
-        let made = if is_zeroed {
-            self.make(number, len.max(short), len <= short)
-        } else {
-            self.make(number, len.max(usual), false)
-        };
-        if matches!(made, Err(Error::DiskFull(_)))
-            && len <= usual
+        let wanted = if is_zeroed { planned.min(SHORT_BYTES) } else { planned };
+        let made = self.make(number, len.max(wanted), is_zeroed && len <= wanted);
+        if !matches!(made, Err(Error::DiskFull(_))) {
+            return made;
+        }
+        if len <= self.parameters.max_size_data_file
             && let Some(old) = self.stock(|stock| stock.retired.pop())
         {
             // A file that a trim has freed waits to be used again. On a full disk, this is the space that the trim has
             // made available.
             return self.reuse(old, number);
         }
-        made
+        // A trim may have freed only the short files with which the log began.
+        let least = len.max(FIRST_BYTES);
+        if least < wanted { self.make(number, least, false) } else { made }
     }
 
-    /// Returns true if no other program has cut, replaced or removed a prepared file. It has no records yet, so
-    /// another one can take its place.
-    fn is_intact(&self, number: u64, file: &File) -> bool {
-        let there = self.disk.identify(&data_path(&self.parameters, number)).ok();
-        there.is_some_and(|there| there.len >= self.parameters.max_size_data_file)
-            && there == file.identify().ok()
+    /// Closes the prepared file. It is opened again when it is taken.
+    pub(crate) fn rest(&self) {
+        self.stock(|stock| stock.spare.iter_mut().for_each(|(_, spare)| spare.rest()));
     }
 
     /// Returns true if the next file is ready.
@@ -138,7 +142,7 @@ impl SegmentPool {
             BackgroundJob::Reindex { head, end } => {
                 self.write_index(&Segment::open_full(&self.disk, head, &self.parameters, end)?)
             }
-            BackgroundJob::Prepare { number, is_zeroed } => self.prepare(number, is_zeroed),
+            BackgroundJob::Prepare { number, len, is_zeroed } => self.prepare(number, len, is_zeroed),
             BackgroundJob::Retire(numbers) => self.retire(&numbers),
         }
     }
@@ -201,7 +205,7 @@ impl SegmentPool {
         Ok(())
     }
 
-    fn prepare(&self, number: u64, is_zeroed: bool) -> Result<(), Error> {
+    fn prepare(&self, number: u64, len: u64, is_zeroed: bool) -> Result<(), Error> {
         let retired = self.stock(|stock| {
             let is_there = stock.spare.as_ref().is_some_and(|(spare, _)| *spare == number);
             if is_there || stock.preparing.is_some() || number < stock.taken {
@@ -213,14 +217,15 @@ impl SegmentPool {
         });
         let Some(retired) = retired else { return Ok(()) };
         let reused = retired.and_then(|old| self.reuse(old, number).ok());
-        let usual = self.parameters.max_size_data_file;
-        let made = reused.map_or_else(|| self.make(number, usual, is_zeroed), Ok);
+        let made = reused.map_or_else(|| self.make(number, len, is_zeroed), Ok);
+        let made = made.and_then(|file| Witness::new(&data_path(&self.parameters, number), file));
+        let done = made.as_ref().map(drop).map_err(Error::clone);
         self.stock(|stock| {
             stock.preparing = None;
-            stock.spare = made.as_ref().ok().map(|file| (number, file.clone()));
+            stock.spare = made.ok().map(|spare| (number, spare));
         });
         self.prepared.notify_all();
-        made.map(drop)
+        done
     }
 
     /// Writes zeros up to a length, so that later syncs change no metadata. It stops early if the writer is
@@ -261,10 +266,11 @@ impl SegmentPool {
     /// a later write.
     fn make(&self, number: u64, len: u64, is_zeroed: bool) -> Result<File, Error> {
         let path = data_path(&self.parameters, number);
-        // A file that is longer than usual also needs whole blocks, because only these can be written past
+        // A file that has not the usual length also needs whole blocks, because only these can be written past
         // the page cache. See `rewrite_at`.
-        let is_longer = len > self.parameters.max_size_data_file;
-        let len = if is_longer { len.next_multiple_of(File::BLOCK_BYTES as u64) } else { len };
+        let (usual, whole) =
+            (self.parameters.max_size_data_file, len.next_multiple_of(File::BLOCK_BYTES as u64));
+        let len = if len > usual { whole } else { whole.min(usual) };
         self.make_dir(&path)?;
         if_there(self.disk.remove_file(&path))?;
         let file = self.disk.create_file(&path)?;

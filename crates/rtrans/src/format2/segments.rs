@@ -221,9 +221,13 @@ impl SegmentSet {
 
     /// Closes the unused files each time that enough files were opened. A later read opens them again.
     fn count_opened(&self) {
-        if !self.opened.fetch_add(1, Ordering::Relaxed).saturating_add(1).is_multiple_of(OPENED_MAX) {
-            return;
+        if self.opened.fetch_add(1, Ordering::Relaxed).saturating_add(1).is_multiple_of(OPENED_MAX) {
+            self.close_unused();
         }
+    }
+
+    /// Closes the files that nobody reads at the moment, except for the last one.
+    pub(crate) fn close_unused(&self) {
         self.line.rcu(|line| {
             let last = line.len().saturating_sub(1);
             let is_idle = |slot: &Slot| slot.get().is_some_and(|segment| Arc::strong_count(segment) == 1);

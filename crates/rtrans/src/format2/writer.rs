@@ -12,7 +12,7 @@ use crate::control::{self, Control, LogState};
 use crate::error::Error;
 use crate::format2::batch::{self, Cursor, Stamp};
 use crate::format2::index_file::index_path;
-use crate::format2::pool::{BackgroundJob, SegmentPool};
+use crate::format2::pool::{BackgroundJob, FIRST_BYTES, SegmentPool};
 use crate::format2::recover::{self, Found};
 use crate::format2::segment::{Segment, data_path};
 use crate::format2::segment_head::SegmentHead;
@@ -49,6 +49,10 @@ const CHECKED_MAX: usize = 8;
 /// nothing by it.
 const SYNCS_TO_ZERO: u32 = 16;
 
+/// How many times as long as a used file the next one is, up to the length in the parameters. A busy log gets there
+/// with its fourth file.
+const GROWTH: u64 = 4;
+
 /// The writing side of a log.
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -65,6 +69,8 @@ pub(crate) struct Writer {
     pool: Arc<SegmentPool>,
     /// The file that is being written, or `None` before the first record.
     active: Option<Active>,
+    /// The length of data files that the log has grown to.
+    file_bytes: u64,
     /// Earlier files with bytes that are not synced yet.
     unsynced: Vec<Witness>,
     /// The next batch, in the file that is being written.
@@ -128,6 +134,7 @@ pub(crate) fn open(
         has_timeline: false,
         segments: Arc::clone(&segments),
         pool: Arc::clone(&pool),
+        file_bytes: active.as_ref().map_or(0, |active| active.segment.map.len()).max(FIRST_BYTES),
         active,
         unsynced: Vec::new(),
         at: found.at,
@@ -240,6 +247,21 @@ impl Writer {
         Ok(scrutiny)
     }
 
+    /// Closes all files. The last one stays mapped for readers.
+    pub(crate) fn rest(&mut self) {
+        self.unsynced.clear();
+        self.active.iter_mut().for_each(|active| active.witness.rest());
+        self.pool.rest();
+        self.segments.close_unused();
+    }
+
+    /// Opens the last file again.
+    pub(crate) fn wake(&mut self) -> Result<(), Error> {
+        let Some(active) = &mut self.active else { return Ok(()) };
+        self.ownership.follow(active.dir());
+        active.witness.wake(&self.segments.disk)
+    }
+
     /// Makes everything readable that was written.
     pub(crate) fn publish(&self) {
         self.segments.timelines.put(&self.state.timelines);
@@ -276,18 +298,18 @@ impl Writer {
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         for witness in &self.unsynced {
             witness.expect_intact(&self.segments.disk, Scrutiny::Whole)?;
-            witness.file.sync()?;
+            witness.file()?.sync()?;
         }
         self.unsynced.clear();
         if let Some(Active { witness, is_dirty, .. }) = &mut self.active {
             if *is_dirty {
-                witness.file.begin_sync()?;
+                witness.file()?.begin_sync()?;
             }
             // These checks take no extra time, because the device is writing the bytes meanwhile.
             self.ownership.expect_still()?;
             witness.expect_intact(&self.segments.disk, Scrutiny::Length)?;
             if *is_dirty {
-                witness.file.sync()?;
+                witness.file()?.sync()?;
                 *is_dirty = false;
                 self.syncs += 1;
             }
@@ -376,7 +398,7 @@ impl Writer {
         // sync has to cover.
         active.is_dirty = true;
         let offset = self.at.position;
-        in_pieces(&outgoing.buffer, offset, |piece, at| active.witness.file.write_all_at(piece, at))?;
+        in_pieces(&outgoing.buffer, offset, |piece, at| active.witness.file()?.write_all_at(piece, at))?;
         active.witness.note_write(&outgoing.buffer, offset);
         active.segment.grow(|growing| growing.push(&batch, offset, &outgoing.offsets, &outgoing.types));
         self.at = batch.after(offset, self.segments.parameters.data_blk_size.into());
@@ -392,11 +414,21 @@ impl Writer {
     fn prepare_in_time(&mut self) {
         let Some(active) = &self.active else { return };
         let number = active.segment.head.number.saturating_add(1);
-        let is_half_full = self.at.position >= active.segment.map.len() / 2;
         let is_asked = self.jobs.iter().any(|job| matches!(job, BackgroundJob::Prepare { .. }));
-        if is_half_full && !is_asked && !self.pool.is_prepared(number) {
-            self.jobs.push(BackgroundJob::Prepare { number, is_zeroed: self.syncs >= SYNCS_TO_ZERO });
+        if self.is_half_full() && !is_asked && !self.pool.is_prepared(number) {
+            let (len, is_zeroed) = (self.next_file_bytes(), self.syncs >= SYNCS_TO_ZERO);
+            self.jobs.push(BackgroundJob::Prepare { number, len, is_zeroed });
         }
+    }
+
+    fn is_half_full(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| self.at.position >= active.segment.map.len() / 2)
+    }
+
+    /// Returns the length of the next file. Files grow only with their use, so that a rollback makes none longer.
+    fn next_file_bytes(&self) -> u64 {
+        let growth = if self.is_half_full() { GROWTH } else { 1 };
+        self.file_bytes.saturating_mul(growth).min(self.segments.parameters.max_size_data_file)
     }
 
     /// Continues in a new data file, which begins with record `first` and with everything that the log
@@ -416,7 +448,8 @@ impl Writer {
         if self.unsynced.len() >= UNSYNCED_MAX.min(spare_handles()) {
             self.sync().map_err(Error::unclean)?;
         }
-        let file = self.pool.take(number, needed, is_synced_often)?;
+        let file_bytes = self.next_file_bytes();
+        let file = self.pool.take(number, needed, file_bytes, is_synced_often)?;
         let now = micros_of(self.clock.wall());
         let head = SegmentHead {
             codec: self.segments.parameters.need_compress,
@@ -439,7 +472,7 @@ impl Writer {
         // This comes before the first byte, so that a failure leaves the log unchanged.
         let segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
         let mut witness = Witness::new(&segment.path, file)?;
-        in_pieces(&bytes, 0, |piece, at| witness.file.write_all_at(piece, at)).map_err(Error::unclean)?;
+        in_pieces(&bytes, 0, |piece, at| witness.file()?.write_all_at(piece, at)).map_err(Error::unclean)?;
         witness.note_write(&bytes, 0);
         segment.grow(|growing| growing.push(&batch, start, &[], &[]));
         // From here on nothing can fail, and the new file takes over.
@@ -453,6 +486,7 @@ impl Writer {
         }
         self.at = batch.after(start, block);
         self.syncs = 0;
+        self.file_bytes = file_bytes.max(segment.map.len());
         // Nothing in the new file is durable yet, and `tail` now refers to that file.
         self.durable.position = 0;
         if first < self.segments.bounds().1 {

@@ -212,6 +212,14 @@ impl Queue {
         self.open.is_empty() && self.full.is_empty()
     }
 
+    /// Frees the buffers that have no records.
+    pub(crate) fn free_buffers(&mut self) {
+        self.spare = Vec::new();
+        if self.open.is_empty() {
+            self.open = Outgoing::new(self.open.first, Vec::new(), Vec::new());
+        }
+    }
+
     /// Takes the open round out, and opens the next one.
     pub(crate) fn take(&mut self) -> (VecDeque<Outgoing>, Arc<Round>, Level, Vec<Thread>) {
         self.begin_buffer();

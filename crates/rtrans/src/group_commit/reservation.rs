@@ -1,4 +1,4 @@
-//! Work that needs the store for itself, between two rounds: trims, marks, rollbacks, and closing the log.
+//! Work that needs the store for itself, between two rounds: trims, marks, rollbacks, resting, and closing the log.
 
 use std::sync::PoisonError;
 
@@ -45,6 +45,33 @@ impl Commit {
         self.expect_open().and(answer)
     }
 
+    /// Makes everything durable, and gives up all file handles and buffers. The next write takes them again.
+    pub(crate) fn rest(&self) -> Result<(), Error> {
+        let rested = self.reserve(Turn::Reserved, |store| {
+            self.expect_open()?;
+            if !store.ownership().is_resting {
+                self.work_on(store, Store::finish)?;
+            }
+            self.close_files(store);
+            store.ownership().rest();
+            Ok(())
+        });
+        self.queue().free_buffers();
+        rested.map_err(Error::poison)
+    }
+
+    /// Takes the lock's handles and opens the files, if the log rests. The check that comes before every write then
+    /// finds out whether they were changed meanwhile. After a harmless error the log still rests.
+    pub(super) fn wake(&self, store: &mut Store) -> Result<(), Error> {
+        if store.ownership().is_resting {
+            store.ownership().wake()?;
+            store.open_files()?;
+            self.tail.wake()?;
+            store.ownership().is_resting = false;
+        }
+        Ok(())
+    }
+
     /// Refuses new entries, makes all others durable, and notes in `tail` that the log ends here.
     pub(crate) fn finish(&self) -> Result<(), Error> {
         self.queue().is_closing = true;
@@ -64,12 +91,18 @@ impl Commit {
         // This work cannot fail.
         drop(self.reserve(Turn::Exclusive, |store| {
             self.queue().failure.get_or_insert(Error::Closed);
-            self.jobs.finish();
-            self.tail.leave();
+            self.close_files(store);
             store.ownership().release();
             Ok(())
         }));
         self.end_thread();
+        self.queue().free_buffers();
+    }
+
+    fn close_files(&self, store: &mut Store) {
+        self.jobs.finish();
+        self.tail.rest();
+        store.close_files();
     }
 
     /// Checks the log, does some work on it, and lets `tail` show that before any later write.
@@ -79,6 +112,7 @@ impl Commit {
         work: impl FnOnce(&mut Store) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.expect_open()?;
+        self.wake(store)?;
         let done = self.expect_intact(store, Level::Os).and_then(|()| work(store));
         self.write_tail(&store.tail(), done.as_ref().err());
         self.jobs.put(store.take_jobs());

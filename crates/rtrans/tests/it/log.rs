@@ -7,6 +7,7 @@ mod emptied;
 mod following;
 mod leaving;
 mod released;
+mod resting;
 mod reuse;
 mod tampering;
 mod unclaimed;
@@ -97,23 +98,23 @@ fn a_large_file_is_recovered_by_several_threads_as_by_one() {
         let sim = SimDisk::new(1);
         let options = |threads| Options { threads, ..Options::default() };
         let log = Log::open_on(&sim.disk(), &Clock::system(), options(Threads::None)).unwrap();
-        for number in 0..400_usize {
+        for number in 0..540_usize {
             let bytes = vec![7; 20_000 + number * 977 % 20_000];
             log.append_at(Level::Os, TypeNo(1), &bytes).unwrap();
         }
         log.sync().unwrap();
         sim.kill();
         drop(log);
-        // The first file is short.
+        // The first files are short.
         for offset in [5_000_000, 7_900_000] {
-            sim.rot(Path::new("0/data.1"), offset, 0).unwrap();
+            sim.rot(Path::new("0/data.3"), offset, 0).unwrap();
         }
         let log = Log::open_on(&sim.disk(), &Clock::system(), options(threads)).unwrap();
         let found: Vec<_> = log.scan(..).map(|record| record.map(|record| record.id).ok()).collect();
         (log.recovery().damaged.clone(), found)
     };
     let (together, alone) = (recovered(Threads::Own), recovered(Threads::None));
-    assert_eq!((together.0.len(), together.1.iter().flatten().count()), (2, 398));
+    assert_eq!((together.0.len(), together.1.iter().flatten().count()), (2, 538));
     assert_eq!(together, alone);
 }
 
