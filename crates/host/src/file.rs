@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use crate::blocks::Blocks;
-use crate::disk::failed;
+use crate::errors::failed;
+use crate::mapped::Mapped;
 use crate::media::Content;
-use crate::real::Mapped;
 
 /// How many bytes of a file are copied at a time. Larger writes are slower on some machines.
 const COPIED_BYTES: usize = 64 << 10;

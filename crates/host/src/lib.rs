@@ -32,13 +32,17 @@
 
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
-pub use disk::{Disk, Entry, Kind, Space, Stat, if_there, is_of_stranger, is_unpublished, lacks_handles};
+pub use disk::{Disk, Entry, Kind, Space, Stat};
+pub use errors::{if_there, lacks_handles};
 pub use file::{File, Identity, Map};
 pub use limits::{
     RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
     spare_handles, sync_all_tells_failures,
 };
-pub use lock::{DirLock, LockError, Lost, locked, name_of_owner};
+pub use lock::{DirLock, LockError, Lost, name_of_owner};
+pub use mutex::locked;
+pub use publish::is_unpublished;
+pub use real::is_of_stranger;
 pub use scheduling::Scheduling;
 pub use sendfile::{Sendable, is_sendable, send_file};
 pub use size_limit::{file_bytes_max, survive_size_limit};
@@ -50,14 +54,20 @@ compile_error!("host uses Linux system calls (openat2, renameat2, syncfs); no ot
 mod blocks;
 mod clock;
 mod disk;
+mod errors;
 mod file;
 mod limits;
 mod lock;
+mod mapped;
 mod media;
+mod mutex;
+mod paths;
+mod publish;
 mod real;
 mod scheduling;
 mod sendfile;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod size_limit;
+mod tree;
 mod watch;

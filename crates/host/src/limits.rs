@@ -11,7 +11,7 @@ use std::thread::Builder;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::system::uname;
 
-use crate::locked;
+use crate::mutex::locked;
 
 /// How many handles a runtime of tokio needs when it starts, and some more.
 pub const RUNTIME_HANDLES: usize = 16;

@@ -1,5 +1,5 @@
 //! `Media`: what a disk must be able to do, so that the real and the simulated one are interchangeable. It
-//! has no compound operations: these are written once for both, in `disk`.
+//! has no compound operations: these are written once for both, in `publish` and `tree`.
 
 use std::ffi::OsString;
 use std::os::fd::BorrowedFd;
@@ -11,10 +11,10 @@ use crate::blocks::Blocks;
 use crate::disk::{Entry, Open, Space, Stat};
 use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
-use crate::real::Mapped;
+use crate::mapped::Mapped;
 use crate::watch::Events;
 
-/// One directory tree. All paths were checked by `disk::inside`: they are relative, with plain components
+/// One directory tree. All paths were checked by `paths::inside`: they are relative, with plain components
 /// only, and the empty one is the root.
 pub(crate) trait Media: fmt::Debug + Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;

@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::io::Errno;
 
-use crate::disk::failed;
+use crate::errors::failed;
 
 /// Room for one read of events. They contain no names, because files are watched and not directories.
 const EVENT_BYTES: usize = 1024;

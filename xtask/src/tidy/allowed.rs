@@ -154,8 +154,12 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/host/src/real/file.rs",
         kinds: &[Files, Unsafe],
-        reason: "the real disk; the one call that has a device begin with what is synced later, which no crate here offers, and the \
-                 mapping of a file, which is unsafe in every crate: reads by system calls cost six times as much",
+        reason: "the real disk; the one call that has a device begin with what is synced later, which no crate here offers",
+    },
+    Allowed {
+        file: "crates/host/src/mapped.rs",
+        kinds: &[Unsafe],
+        reason: "the mapping of a file, which is unsafe in every crate: reads by system calls cost six times as much",
     },
     Allowed {
         file: "crates/host/src/real/attendance.rs",
@@ -188,7 +192,17 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the real disk, which learns once whether access times can stay as they are",
     },
     Allowed {
-        file: "crates/host/src/lock.rs",
+        file: "crates/host/src/mutex.rs",
+        kinds: &[Locks],
+        reason: "the helper by which other files lock a mutex",
+    },
+    Allowed {
+        file: "crates/host/src/real/beneath.rs",
+        kinds: &[Locks],
+        reason: "the handle of the root, which a resting disk gives up",
+    },
+    Allowed {
+        file: "crates/host/src/real/lock.rs",
         kinds: &[Locks],
         reason: "a lock file that was deleted is replaced below one that is held",
     },

@@ -1,5 +1,4 @@
-//! One open file of the machine, and its bytes if they are mapped into memory. Only regular files are accepted, because a
-//! pipe or a device could block or do harm.
+//! One open file of the machine. Only regular files are accepted, because a pipe or a device could block or do harm.
 
 use std::fs;
 use std::io;
@@ -8,7 +7,6 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use memmap2::{Mmap, MmapOptions};
 use rustix::fs::{
     Advice, AtFlags, CWD, FallocateFlags, FileType, IFlags, Mode, OFlags, Stat, Statx, StatxFlags, fadvise,
     fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open, statat,
@@ -17,9 +15,10 @@ use rustix::fs::{
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
 use crate::blocks::{Blocks, into_block};
-use crate::disk::not_regular;
+use crate::errors::not_regular;
 use crate::file::{File, Identity};
 use crate::limits::spare_handles;
+use crate::mapped::Mapped;
 use crate::media::Content;
 use crate::real::{attendance, file_system_of, identity, is_remote};
 
@@ -241,35 +240,6 @@ pub(super) fn regular(fd: OwnedFd) -> io::Result<fs::File> {
         FileType::RegularFile => Ok(fs::File::from(fd)),
         FileType::Directory => Err(Errno::ISDIR.into()),
         _ => Err(not_regular()),
-    }
-}
-
-/// The bytes of a file that are mapped into memory.
-#[derive(Debug)]
-pub(crate) struct Mapped(Mmap);
-
-impl Mapped {
-    pub(crate) fn new(file: &impl AsRawFd, len: u64) -> io::Result<Mapped> {
-        let len = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
-        // SAFETY: the bytes may change under the map when the log's writer reuses a file, so they are never
-        // lent. `copy_at` is the only access. It copies plain bytes, of which every pattern is valid, and
-        // callers trust them only after they have verified a checksum. `Map` tells its users not to cut the
-        // file.
-        #[expect(
-            unsafe_code,
-            reason = "mapping a file is unsafe in every crate; reads by system calls cost six times as much"
-        )]
-        let map = unsafe { MmapOptions::new().len(len).map(file)? };
-        Ok(Mapped(map))
-    }
-
-    /// Copies the bytes that are at `offset` now. Returns `None` after the mapped length.
-    #[inline]
-    pub(crate) fn copy_at(&self, buffer: &mut [u8], offset: u64) -> Option<()> {
-        let start = usize::try_from(offset).ok()?;
-        let end = start.checked_add(buffer.len())?;
-        buffer.copy_from_slice(self.0.get(start..end)?);
-        Some(())
     }
 }
 

@@ -3,38 +3,42 @@
 //! if the directory is shared.
 
 mod attendance;
+mod beneath;
 mod file;
+mod file_owner;
 mod identity;
+mod lock;
 
-use std::error::Error;
 use std::ffi::{CStr, OsStr, OsString};
-use std::fmt;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, RawDir, RenameFlags, ResolveFlags, Uid, fchmod, fchown, fstat,
-    fstatfs, fstatvfs, fsync, linkat, mkdirat, open, openat, openat2, renameat, renameat_with, statat,
-    syncfs, unlinkat,
+    AtFlags, FileType, Mode, OFlags, RawDir, RenameFlags, fstat, fstatfs, fstatvfs, fsync, linkat, mkdirat,
+    open, openat, renameat, renameat_with, statat, syncfs, unlinkat,
 };
 use rustix::io::{Errno, retry_on_intr};
-use rustix::process::geteuid;
 
-use crate::disk::{Entry, Kind, Open, Space, Stat, invalid, not_regular, split};
+use crate::disk::{Disk, Entry, Kind, Open, Space, Stat};
+use crate::errors::{failed, not_regular};
 use crate::file::Identity;
-use crate::lock::{DirLock, LockError, RealLock, RootLock, TreeLock};
+use crate::lock::{DirLock, LockError};
 use crate::media::{Content, Media, Onto};
+use crate::real::beneath::Beneath;
 use crate::real::file::{RealFile, regular};
+use crate::real::file_owner::{FileOwner, ForeignOwner};
+use crate::real::lock::{RealLock, RootLock, TreeLock};
 use crate::watch::Events;
 
-pub(crate) use file::{Mapped, inode_of, leads_to};
+use file::{inode_of, leads_to};
+pub use file_owner::is_of_stranger;
 
 /// The permissions of new directories and files. The process's umask reduces them, and the root is closed to
 /// others in any case.
@@ -72,6 +76,30 @@ const REMOTE: [&str; 3] = ["nfs", "fuse", "other"];
 
 pub(crate) fn is_remote(open: impl AsFd) -> bool {
     file_system_of(open).is_ok_and(|name| REMOTE.contains(&name))
+}
+
+impl Disk {
+    /// Opens the real disk at `root`. If the directory is missing, it is created (with mode 0700) with its
+    /// missing parents, durably.
+    ///
+    /// If root creates something in another user's directory, now or later, it belongs to that user. If the
+    /// directory passes on its group and lets the group write (setgid, as on volumes with an `fsGroup`), the
+    /// group may also write to what is created.
+    ///
+    /// `root` itself may be reached through symbolic links, but nothing below it.
+    pub fn open(root: &Path) -> io::Result<Disk> {
+        let root = std::path::absolute(root)?;
+        make_dir(&root, 0o700).map_err(|cause| failed("open the directory", &root, cause))?;
+        Disk::open_existing(&root)
+    }
+
+    /// Opens the real disk at an existing `root`, for programs that only read. If the directory is missing,
+    /// the error is `NotFound`, and nothing is created.
+    pub fn open_existing(root: &Path) -> io::Result<Disk> {
+        let root = std::path::absolute(root)?;
+        let media = Real::open(&root).map_err(|cause| failed("open the directory", &root, cause))?;
+        Ok(Disk::over(&root, Arc::new(media)))
+    }
 }
 
 #[derive(Debug)]
@@ -407,251 +435,3 @@ fn kind_of(file_type: FileType) -> Kind {
         _ => Kind::Other,
     }
 }
-
-const DIR_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
-
-/// The open root. Its content is reached from here, even if the directory is moved or links are placed above
-/// it.
-#[derive(Debug)]
-pub(crate) struct Beneath {
-    /// `None` while the disk rests. It is locked only to get or to replace it.
-    root: RwLock<Option<Arc<OwnedFd>>>,
-    /// Where the root is opened then, and which directory has to be there.
-    path: PathBuf,
-    inode: (u64, u64),
-    resolve: Resolve,
-}
-
-/// What ensures that a path stays below the root and contains no link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Resolve {
-    /// The kernel, in one call.
-    Kernel,
-    /// This program, which opens one component after the other, because the kernel is too old or a sandbox
-    /// forbids the call.
-    Walk,
-}
-
-impl Beneath {
-    pub(crate) fn open(path: &Path) -> io::Result<Beneath> {
-        let root = open(path, ROOT_FLAGS, Mode::empty())?;
-        let probe = openat2(&root, ".", DIR_FLAGS | OFlags::CLOEXEC, Mode::empty(), beneath());
-        let resolve = if probe.is_ok() { Resolve::Kernel } else { Resolve::Walk };
-        let inode = inode_of(&root)?;
-        Ok(Beneath { root: RwLock::new(Some(Arc::new(root))), path: path.to_owned(), inode, resolve })
-    }
-
-    pub(crate) fn root(&self) -> io::Result<Arc<OwnedFd>> {
-        // With `NotFound`, callers would take every file for one that was never there.
-        self.find_root()?.ok_or_else(|| io::Error::other("its directory was moved, removed or replaced"))
-    }
-
-    /// Returns the root; `None` if the disk rests and the root is no longer in its place.
-    pub(crate) fn find_root(&self) -> io::Result<Option<Arc<OwnedFd>>> {
-        if let Some(root) = &*self.root.read().unwrap_or_else(PoisonError::into_inner) {
-            return Ok(Some(Arc::clone(root)));
-        }
-        let root = match open(&self.path, ROOT_FLAGS, Mode::empty()) {
-            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
-            root => root?,
-        };
-        Ok((inode_of(&root)? == self.inode).then(|| Arc::new(root)))
-    }
-
-    /// Sets the handle of the root that stays open between calls.
-    pub(crate) fn keep(&self, root: Option<Arc<OwnedFd>>) {
-        *self.root.write().unwrap_or_else(PoisonError::into_inner) = root;
-    }
-
-    /// Opens a path; the empty one is the root. The flags need no `NOFOLLOW`, because links are never
-    /// followed.
-    pub(crate) fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
-        let (root, flags) = (self.root()?, flags | OFlags::CLOEXEC);
-        let opened = match self.resolve {
-            Resolve::Kernel => {
-                let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-                retry_on_intr(|| openat2(&root, path, flags, mode, beneath()))
-            }
-            Resolve::Walk => Beneath::walk(&root, path, flags, mode),
-        };
-        opened.map_err(|errno| if errno == Errno::LOOP { link_refused() } else { errno.into() })
-    }
-
-    /// Returns the open directory that contains an entry, and the entry's name, so that the entry can be
-    /// created, moved or removed.
-    pub(crate) fn parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
-        let (parent, name) = split(path)?;
-        Ok((self.open_at(parent, DIR_FLAGS, Mode::empty())?, Path::new(name)))
-    }
-
-    fn walk(root: &OwnedFd, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
-        let mut dir: Option<OwnedFd> = None;
-        let mut components = path.components().peekable();
-        while let Some(component) = components.next() {
-            let at = dir.as_ref().unwrap_or(root).as_fd();
-            let name = Path::new(component.as_os_str());
-            if components.peek().is_none() {
-                return open_component(at, name, flags, mode);
-            }
-            dir = Some(open_component(at, name, DIR_FLAGS | OFlags::CLOEXEC, Mode::empty())?);
-        }
-        open_component(root.as_fd(), Path::new("."), flags, mode)
-    }
-}
-
-fn beneath() -> ResolveFlags {
-    ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS
-}
-
-/// Opens one component. A link in the place of a directory is reported as a link, as the kernel does.
-fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
-    match retry_on_intr(|| openat(at, name, flags | OFlags::NOFOLLOW, mode)) {
-        Err(Errno::NOTDIR) => match statat(at, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink => Err(Errno::LOOP),
-            _ => Err(Errno::NOTDIR),
-        },
-        opened => opened,
-    }
-}
-
-fn link_refused() -> io::Error {
-    invalid("a symbolic link is on the way, and links are not followed")
-}
-
-#[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "the trees under test are planted behind the disk's back")]
-mod tests {
-    use std::os::unix::fs::symlink;
-
-    use rustix::fs::mkdirat;
-
-    use super::*;
-
-    fn both(root: &Path) -> [Beneath; 2] {
-        [Resolve::Kernel, Resolve::Walk].map(|resolve| Beneath { resolve, ..Beneath::open(root).unwrap() })
-    }
-
-    #[test]
-    fn a_link_on_any_level_is_refused_by_the_kernel_and_by_the_walk() {
-        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        fs::create_dir_all(inside.path().join("a/b")).unwrap();
-        fs::create_dir_all(outside.path().join("b/c")).unwrap();
-        symlink(outside.path(), inside.path().join("link")).unwrap();
-        symlink(outside.path(), inside.path().join("a/link")).unwrap();
-        symlink(outside.path().join("b/c"), inside.path().join("a/b/link")).unwrap();
-        for beneath in both(inside.path()) {
-            for path in ["link", "link/b", "link/b/c", "a/link", "a/link/b", "a/b/link"] {
-                let refused = beneath.open_at(Path::new(path), OFlags::DIRECTORY, Mode::empty());
-                assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidInput, "{path} {beneath:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn the_kernel_and_the_walk_open_the_same_and_fail_the_same() {
-        let root = tempfile::tempdir().unwrap();
-        for beneath in both(root.path()) {
-            let name = format!("{:?}", beneath.resolve);
-            let open =
-                |path: &str, flags| beneath.open_at(&Path::new(&name).join(path), flags, Mode::empty());
-            let (parent, leaf) = beneath.parent(Path::new(&name)).unwrap();
-            mkdirat(parent, leaf, Mode::RWXU).unwrap();
-            open("", OFlags::DIRECTORY).unwrap();
-            beneath.open_at(Path::new(""), OFlags::DIRECTORY, Mode::empty()).unwrap();
-            let file = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
-            beneath.open_at(&Path::new(&name).join("file"), file, Mode::RUSR | Mode::WUSR).unwrap();
-            open("file", OFlags::RDONLY).unwrap();
-            for (path, flags, kind) in [
-                ("nothing", OFlags::RDONLY, ErrorKind::NotFound),
-                ("nothing/below", OFlags::RDONLY, ErrorKind::NotFound),
-                ("file", OFlags::DIRECTORY, ErrorKind::NotADirectory),
-                ("file/below", OFlags::RDONLY, ErrorKind::NotADirectory),
-            ] {
-                assert_eq!(open(path, flags).unwrap_err().kind(), kind, "{path} {name}");
-            }
-        }
-    }
-}
-
-/// To whom new files in a directory belong.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FileOwner {
-    /// The owner of the directory.
-    uid: u32,
-    /// The directory's owner and group, if root creates files for another user.
-    other: Option<(Uid, Gid)>,
-    /// True if the directory passes on its group, and the group may write in it.
-    is_shared: bool,
-}
-
-impl FileOwner {
-    pub(crate) fn of(dir: impl AsFd) -> io::Result<FileOwner> {
-        let stat = fstat(dir)?;
-        let mode = Mode::from_raw_mode(stat.st_mode);
-        let is_for_other = geteuid().is_root() && stat.st_uid != 0;
-        Ok(FileOwner {
-            uid: stat.st_uid,
-            other: is_for_other.then_some((Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid))),
-            is_shared: mode.contains(Mode::SGID | Mode::WGRP),
-        })
-    }
-
-    /// Returns true if new files stay as they are created.
-    pub(crate) fn is_noop(&self) -> bool {
-        self.other.is_none() && !self.is_shared
-    }
-
-    /// Gives a new file to its owner. If the system forbids this (a container without the right, a file
-    /// server), the file stays as it was created.
-    pub(crate) fn apply_to(&self, made: impl AsFd) {
-        drop(self.try_apply_to(made));
-    }
-
-    fn try_apply_to(&self, made: impl AsFd) -> io::Result<()> {
-        if let Some((owner, group)) = self.other {
-            fchown(&made, Some(owner), Some(group))?;
-        }
-        if self.is_shared {
-            let rights = fstat(&made)?.st_mode & 0o7777;
-            fchmod(&made, Mode::from_raw_mode(rights | (rights & 0o700) >> 3))?;
-        }
-        Ok(())
-    }
-}
-
-/// The error if something that another user created below a root has denied permission.
-#[derive(Debug)]
-pub(crate) struct ForeignOwner {
-    /// The user who created it.
-    owner: u32,
-    file_owner: FileOwner,
-    root: PathBuf,
-}
-
-impl ForeignOwner {
-    /// Returns the error for something that belongs to `owner`, or `None` if it belongs to the right user.
-    pub(crate) fn find(owner: u32, file_owner: FileOwner, root: &Path) -> Option<ForeignOwner> {
-        let expected = if file_owner.is_shared { geteuid().as_raw() } else { file_owner.uid };
-        (owner != expected).then(|| ForeignOwner { owner, file_owner, root: root.to_owned() })
-    }
-}
-
-impl fmt::Display for ForeignOwner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (owner, expected, root) = (self.owner, self.file_owner.uid, self.root.display());
-        if self.file_owner.is_shared {
-            return write!(
-                f,
-                "Permission denied: user {owner} has made it, and its group may not use it; as root, \
-                 `chmod -R g+rwX {root}` lets the group"
-            );
-        }
-        write!(
-            f,
-            "Permission denied: user {owner} has made it, in a directory of user {expected}; as root, \
-             `chown -R --reference={root} {root}` gives it back"
-        )
-    }
-}
-
-impl Error for ForeignOwner {}

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use crate::clock::{Clock, TimeSource};
-use crate::locked;
+use crate::mutex::locked;
 
 /// A clock that is moved by hand. Cloning is cheap, and all clones show the same time.
 #[derive(Clone, Debug)]

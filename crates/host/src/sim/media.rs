@@ -10,11 +10,12 @@ use std::{io, process};
 use rustix::io::Errno;
 
 use crate::blocks::Blocks;
-use crate::disk::{Entry, Open, Space, Stat, invalid};
+use crate::disk::{Entry, Open, Space, Stat};
+use crate::errors::invalid;
 use crate::file::Identity;
 use crate::lock::{DirLock, Held, LockError};
+use crate::mapped::Mapped;
 use crate::media::{Content, Media, Onto};
-use crate::real::Mapped;
 use crate::sim::SimDisk;
 use crate::sim::content::PAGE_BYTES;
 use crate::sim::fault::Verdict;

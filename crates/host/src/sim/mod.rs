@@ -15,8 +15,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use crate::disk::{Disk, Kind, failed, inside};
-use crate::locked;
+use crate::disk::{Disk, Kind};
+use crate::errors::failed;
+use crate::mutex::locked;
+use crate::paths::inside;
 
 pub use clock::ManualClock;
 use fault::Plan;

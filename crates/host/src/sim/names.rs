@@ -8,7 +8,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-use crate::disk::split;
+use crate::paths::split;
 
 /// The longest name that Linux file systems allow.
 const NAME_BYTES_MAX: usize = 255;

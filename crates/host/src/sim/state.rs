@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use crate::disk::{Entry, Kind, Open, Space, Stat, invalid};
+use crate::disk::{Entry, Kind, Open, Space, Stat};
+use crate::errors::invalid;
 use crate::media::Onto;
 use crate::sim::content::{Change, Content, PAGE_BYTES, pieces};
 use crate::sim::fault::{Faults, Trace};

@@ -1,0 +1,71 @@
+//! Errors of a disk: how they get their path, and what callers can ask of them.
+
+use std::error::Error;
+use std::io;
+use std::path::Path;
+
+use rustix::io::Errno;
+
+/// Adds what was tried and where to an error. Its kind stays the same, and the original error becomes its
+/// source.
+pub(crate) fn failed(what: &'static str, path: &Path, cause: io::Error) -> io::Error {
+    if cause.kind() == io::ErrorKind::StorageFull && lacks_inodes(path) {
+        // The system's own message speaks of space, of which there may be plenty.
+        let why = "No space left for another file: its file system has no free inodes (`df -i`)";
+        return failed_at(what, path.display().to_string(), io::Error::new(cause.kind(), why));
+    }
+    failed_at(what, path.display().to_string(), cause)
+}
+
+/// Returns true if a file system can take no more files, however small they are.
+fn lacks_inodes(path: &Path) -> bool {
+    let there = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+    there.is_some_and(|stat| stat.f_files > 0 && stat.f_favail == 0)
+}
+
+/// Returns true if a call failed because the process or the system has no file handles left. Nothing was done
+/// then.
+///
+/// The log needs this, because such a call may be repeated, unlike a sync that failed.
+pub fn lacks_handles(error: &io::Error) -> bool {
+    let codes = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
+    system_errors(error).filter_map(io::Error::raw_os_error).any(|code| codes.contains(&code))
+}
+
+/// Returns `None` instead of the error that a file or a directory is missing.
+///
+/// The log needs this, because many of its files are optional.
+pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+    match done {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        done => done.map(Some),
+    }
+}
+
+/// Returns an error and the errors that caused it.
+pub(crate) fn system_errors(error: &io::Error) -> impl Iterator<Item = &io::Error> {
+    let first: &(dyn Error + 'static) = error;
+    std::iter::successors(Some(first), |error| (**error).source()).filter_map(|error| error.downcast_ref())
+}
+
+pub(crate) fn failed_at(what: &'static str, place: String, cause: io::Error) -> io::Error {
+    io::Error::new(cause.kind(), Failed { what, place, cause })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{what} {place}: {cause}")]
+struct Failed {
+    what: &'static str,
+    place: String,
+    #[source]
+    cause: io::Error,
+}
+
+/// Returns the error for a path that exists but is neither a file nor a directory.
+pub(crate) fn not_regular() -> io::Error {
+    invalid("it is not a regular file")
+}
+
+pub(crate) fn invalid(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, message)
+}

@@ -1,0 +1,180 @@
+//! `Beneath`: opens paths below one root, without following any symbolic link.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, open, openat, openat2, statat};
+use rustix::io::{Errno, retry_on_intr};
+
+use crate::errors::invalid;
+use crate::paths::split;
+use crate::real::{ROOT_FLAGS, inode_of};
+
+const DIR_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
+
+/// The open root. Its content is reached from here, even if the directory is moved or links are placed above
+/// it.
+#[derive(Debug)]
+pub(crate) struct Beneath {
+    /// `None` while the disk rests. It is locked only to get or to replace it.
+    root: RwLock<Option<Arc<OwnedFd>>>,
+    /// Where the root is opened then, and which directory has to be there.
+    path: PathBuf,
+    inode: (u64, u64),
+    resolve: Resolve,
+}
+
+/// What ensures that a path stays below the root and contains no link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Resolve {
+    /// The kernel, in one call.
+    Kernel,
+    /// This program, which opens one component after the other, because the kernel is too old or a sandbox
+    /// forbids the call.
+    Walk,
+}
+
+impl Beneath {
+    pub(crate) fn open(path: &Path) -> io::Result<Beneath> {
+        let root = open(path, ROOT_FLAGS, Mode::empty())?;
+        let probe = openat2(&root, ".", DIR_FLAGS | OFlags::CLOEXEC, Mode::empty(), beneath());
+        let resolve = if probe.is_ok() { Resolve::Kernel } else { Resolve::Walk };
+        let inode = inode_of(&root)?;
+        Ok(Beneath { root: RwLock::new(Some(Arc::new(root))), path: path.to_owned(), inode, resolve })
+    }
+
+    pub(crate) fn root(&self) -> io::Result<Arc<OwnedFd>> {
+        // With `NotFound`, callers would take every file for one that was never there.
+        self.find_root()?.ok_or_else(|| io::Error::other("its directory was moved, removed or replaced"))
+    }
+
+    /// Returns the root; `None` if the disk rests and the root is no longer in its place.
+    pub(crate) fn find_root(&self) -> io::Result<Option<Arc<OwnedFd>>> {
+        if let Some(root) = &*self.root.read().unwrap_or_else(PoisonError::into_inner) {
+            return Ok(Some(Arc::clone(root)));
+        }
+        let root = match open(&self.path, ROOT_FLAGS, Mode::empty()) {
+            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
+            root => root?,
+        };
+        Ok((inode_of(&root)? == self.inode).then(|| Arc::new(root)))
+    }
+
+    /// Sets the handle of the root that stays open between calls.
+    pub(crate) fn keep(&self, root: Option<Arc<OwnedFd>>) {
+        *self.root.write().unwrap_or_else(PoisonError::into_inner) = root;
+    }
+
+    /// Opens a path; the empty one is the root. The flags need no `NOFOLLOW`, because links are never
+    /// followed.
+    pub(crate) fn open_at(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<OwnedFd> {
+        let (root, flags) = (self.root()?, flags | OFlags::CLOEXEC);
+        let opened = match self.resolve {
+            Resolve::Kernel => {
+                let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+                retry_on_intr(|| openat2(&root, path, flags, mode, beneath()))
+            }
+            Resolve::Walk => Beneath::walk(&root, path, flags, mode),
+        };
+        opened.map_err(|errno| if errno == Errno::LOOP { link_refused() } else { errno.into() })
+    }
+
+    /// Returns the open directory that contains an entry, and the entry's name, so that the entry can be
+    /// created, moved or removed.
+    pub(crate) fn parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
+        let (parent, name) = split(path)?;
+        Ok((self.open_at(parent, DIR_FLAGS, Mode::empty())?, Path::new(name)))
+    }
+
+    fn walk(root: &OwnedFd, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
+        let mut dir: Option<OwnedFd> = None;
+        let mut components = path.components().peekable();
+        while let Some(component) = components.next() {
+            let at = dir.as_ref().unwrap_or(root).as_fd();
+            let name = Path::new(component.as_os_str());
+            if components.peek().is_none() {
+                return open_component(at, name, flags, mode);
+            }
+            dir = Some(open_component(at, name, DIR_FLAGS | OFlags::CLOEXEC, Mode::empty())?);
+        }
+        open_component(root.as_fd(), Path::new("."), flags, mode)
+    }
+}
+
+fn beneath() -> ResolveFlags {
+    ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS
+}
+
+/// Opens one component. A link in the place of a directory is reported as a link, as the kernel does.
+fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
+    match retry_on_intr(|| openat(at, name, flags | OFlags::NOFOLLOW, mode)) {
+        Err(Errno::NOTDIR) => match statat(at, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink => Err(Errno::LOOP),
+            _ => Err(Errno::NOTDIR),
+        },
+        opened => opened,
+    }
+}
+
+fn link_refused() -> io::Error {
+    invalid("a symbolic link is on the way, and links are not followed")
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "the trees under test are planted behind the disk's back")]
+mod tests {
+    use std::fs;
+    use std::io::ErrorKind;
+    use std::os::unix::fs::symlink;
+
+    use rustix::fs::mkdirat;
+
+    use super::*;
+
+    fn both(root: &Path) -> [Beneath; 2] {
+        [Resolve::Kernel, Resolve::Walk].map(|resolve| Beneath { resolve, ..Beneath::open(root).unwrap() })
+    }
+
+    #[test]
+    fn a_link_on_any_level_is_refused_by_the_kernel_and_by_the_walk() {
+        let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::create_dir_all(inside.path().join("a/b")).unwrap();
+        fs::create_dir_all(outside.path().join("b/c")).unwrap();
+        symlink(outside.path(), inside.path().join("link")).unwrap();
+        symlink(outside.path(), inside.path().join("a/link")).unwrap();
+        symlink(outside.path().join("b/c"), inside.path().join("a/b/link")).unwrap();
+        for beneath in both(inside.path()) {
+            for path in ["link", "link/b", "link/b/c", "a/link", "a/link/b", "a/b/link"] {
+                let refused = beneath.open_at(Path::new(path), OFlags::DIRECTORY, Mode::empty());
+                assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidInput, "{path} {beneath:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_kernel_and_the_walk_open_the_same_and_fail_the_same() {
+        let root = tempfile::tempdir().unwrap();
+        for beneath in both(root.path()) {
+            let name = format!("{:?}", beneath.resolve);
+            let open =
+                |path: &str, flags| beneath.open_at(&Path::new(&name).join(path), flags, Mode::empty());
+            let (parent, leaf) = beneath.parent(Path::new(&name)).unwrap();
+            mkdirat(parent, leaf, Mode::RWXU).unwrap();
+            open("", OFlags::DIRECTORY).unwrap();
+            beneath.open_at(Path::new(""), OFlags::DIRECTORY, Mode::empty()).unwrap();
+            let file = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+            beneath.open_at(&Path::new(&name).join("file"), file, Mode::RUSR | Mode::WUSR).unwrap();
+            open("file", OFlags::RDONLY).unwrap();
+            for (path, flags, kind) in [
+                ("nothing", OFlags::RDONLY, ErrorKind::NotFound),
+                ("nothing/below", OFlags::RDONLY, ErrorKind::NotFound),
+                ("file", OFlags::DIRECTORY, ErrorKind::NotADirectory),
+                ("file/below", OFlags::RDONLY, ErrorKind::NotADirectory),
+            ] {
+                assert_eq!(open(path, flags).unwrap_err().kind(), kind, "{path} {name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! To whom new files belong, and the error if another user has made some.
+
+use std::error::Error;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+use rustix::fs::{Gid, Mode, Uid, fchmod, fchown, fstat};
+use rustix::process::geteuid;
+
+use crate::errors::system_errors;
+
+/// To whom new files in a directory belong.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FileOwner {
+    /// The owner of the directory.
+    uid: u32,
+    /// The directory's owner and group, if root creates files for another user.
+    other: Option<(Uid, Gid)>,
+    /// True if the directory passes on its group, and the group may write in it.
+    is_shared: bool,
+}
+
+impl FileOwner {
+    pub(crate) fn of(dir: impl AsFd) -> io::Result<FileOwner> {
+        let stat = fstat(dir)?;
+        let mode = Mode::from_raw_mode(stat.st_mode);
+        let is_for_other = geteuid().is_root() && stat.st_uid != 0;
+        Ok(FileOwner {
+            uid: stat.st_uid,
+            other: is_for_other.then_some((Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid))),
+            is_shared: mode.contains(Mode::SGID | Mode::WGRP),
+        })
+    }
+
+    /// Returns true if new files stay as they are created.
+    pub(crate) fn is_noop(&self) -> bool {
+        self.other.is_none() && !self.is_shared
+    }
+
+    /// Gives a new file to its owner. If the system forbids this (a container without the right, a file
+    /// server), the file stays as it was created.
+    pub(crate) fn apply_to(&self, made: impl AsFd) {
+        drop(self.try_apply_to(made));
+    }
+
+    fn try_apply_to(&self, made: impl AsFd) -> io::Result<()> {
+        if let Some((owner, group)) = self.other {
+            fchown(&made, Some(owner), Some(group))?;
+        }
+        if self.is_shared {
+            let rights = fstat(&made)?.st_mode & 0o7777;
+            fchmod(&made, Mode::from_raw_mode(rights | (rights & 0o700) >> 3))?;
+        }
+        Ok(())
+    }
+}
+
+/// The error if something that another user created below a root has denied permission.
+#[derive(Debug)]
+pub(crate) struct ForeignOwner {
+    /// The user who created it.
+    owner: u32,
+    file_owner: FileOwner,
+    root: PathBuf,
+}
+
+impl ForeignOwner {
+    /// Returns the error for something that belongs to `owner`, or `None` if it belongs to the right user.
+    pub(crate) fn find(owner: u32, file_owner: FileOwner, root: &Path) -> Option<ForeignOwner> {
+        let expected = if file_owner.is_shared { geteuid().as_raw() } else { file_owner.uid };
+        (owner != expected).then(|| ForeignOwner { owner, file_owner, root: root.to_owned() })
+    }
+}
+
+impl fmt::Display for ForeignOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (owner, expected, root) = (self.owner, self.file_owner.uid, self.root.display());
+        if self.file_owner.is_shared {
+            return write!(
+                f,
+                "Permission denied: user {owner} has made it, and its group may not use it; as root, \
+                 `chmod -R g+rwX {root}` lets the group"
+            );
+        }
+        write!(
+            f,
+            "Permission denied: user {owner} has made it, in a directory of user {expected}; as root, \
+             `chown -R --reference={root} {root}` gives it back"
+        )
+    }
+}
+
+impl Error for ForeignOwner {}
+
+/// Returns true if permission was denied because another user created something below the root of a disk. The
+/// message names that user, and says how to get the permission back.
+///
+/// The program needs this, because the usual advice to run as the owner would be wrong.
+pub fn is_of_stranger(error: &io::Error) -> bool {
+    system_errors(error).filter_map(io::Error::get_ref).any(<dyn Error + Send + Sync>::is::<ForeignOwner>)
+}

@@ -1,0 +1,516 @@
+//! The locks of the machine: [`RealLock`] is that of a file, and [`RootLock`] that of a whole tree.
+
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{io, process};
+
+use rustix::event::{Timespec, poll};
+use rustix::fs::inotify::{self, WatchFlags};
+use rustix::fs::{
+    AtFlags, FlockOperation, Mode, OFlags, StatxFlags, flock, fstat, ftruncate, open, openat, readlink,
+    statx, unlinkat,
+};
+use rustix::io::{Errno, pread, pwrite, read, retry_on_intr};
+use rustix::process::{Pid, test_kill_process};
+
+use crate::clock::Clock;
+use crate::lock::{Held, LockError, Lost};
+use crate::mapped::Mapped;
+use crate::mutex::locked;
+use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, is_remote, leads_to};
+
+/// How long to wait for the directory, because programs that clean temporary files lock one for a moment.
+const BUSY_MAX: Duration = Duration::from_secs(1);
+
+/// How long to wait for the file, because a process that finds the directory locked holds the file for a
+/// moment.
+const RIVAL_MAX: Duration = Duration::from_millis(200);
+
+const BUSY_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+
+/// How often to check for changes that inotify does not report: of a directory above that may not be watched,
+/// or a mount over the tree.
+const CHECK_EVERY_MS: u64 = 10;
+
+const EVENT_BYTES: usize = 4096;
+
+/// Stands for no followed directory.
+const NOTHING: i32 = -1;
+
+/// The lock of a whole tree, with or without its handles.
+#[derive(Debug)]
+pub(crate) enum TreeLock {
+    Awake(RootLock),
+    Resting(RestingLock),
+}
+
+impl TreeLock {
+    fn awake(&self) -> Result<&RootLock, Lost> {
+        match self {
+            TreeLock::Awake(lock) => Ok(lock),
+            TreeLock::Resting(_) => Err(io::Error::other("the lock rests, so it cannot be checked").into()),
+        }
+    }
+}
+
+impl Held for TreeLock {
+    fn look(&self) -> Result<bool, Lost> {
+        self.awake()?.look()
+    }
+
+    fn look_ahead(&self) -> Result<(), Lost> {
+        self.awake()?.look_ahead()
+    }
+
+    fn follow(&self, dir: &Path) {
+        if let TreeLock::Awake(lock) = self {
+            lock.follow(dir);
+        }
+    }
+
+    fn rest(&mut self) {
+        if let TreeLock::Awake(lock) = self {
+            *self = TreeLock::Resting(RestingLock::of(lock));
+        }
+    }
+
+    fn wake(&mut self) -> Result<(), Lost> {
+        if let TreeLock::Resting(lock) = self {
+            *self = TreeLock::Awake(lock.wake()?);
+        }
+        Ok(())
+    }
+}
+
+/// What is left of the lock of a tree without its handles.
+#[derive(Debug)]
+pub(crate) struct RestingLock {
+    root: PathBuf,
+    name: PathBuf,
+    /// Which directory it is; `None` if that could not be found out.
+    dir: Option<(u64, u64)>,
+    signature: String,
+    /// Keeps the lock file open, and so locked. It is never read.
+    map: Option<Mapped>,
+}
+
+impl RestingLock {
+    /// Takes over from a lock that is about to be dropped.
+    fn of(lock: &RootLock) -> RestingLock {
+        let mut signed = locked(&lock.file);
+        let map = Mapped::new(&signed.lock.file.file, 1).ok();
+        if map.is_some() {
+            signed.lock.file.pid = None;
+        }
+        let (root, name, signature) = (lock.root.clone(), lock.name.clone(), signed.lock.signature.clone());
+        RestingLock { root, name, dir: inode_of(&lock.dir).ok(), signature, map }
+    }
+
+    fn wake(&mut self) -> Result<RootLock, Lost> {
+        let dir = match open(&self.root, ROOT_FLAGS, Mode::empty()) {
+            Err(Errno::NOENT | Errno::NOTDIR) => return Err(Lost::Moved),
+            dir => Flocked::new(dir?),
+        };
+        if Some(inode_of(&dir)?) != self.dir {
+            return Err(Lost::Moved);
+        }
+        let file = Flocked::new(open_lock_file(&dir, &self.name)?);
+        let mut lock = RealLock { file, signature: self.signature.clone() };
+        let taken = |lock: &RealLock| Lost::Taken { pid: owner(&lock.file) };
+        // The directory comes first. It keeps others out while the lock moves from the map to the new handle.
+        if retry_for(BUSY_MAX, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
+            || !lock.is_signed_in(&lock.file)
+        {
+            return Err(taken(&lock));
+        }
+        self.map = None;
+        let hold = || match retry_on_intr(|| flock(&lock.file, FlockOperation::NonBlockingLockExclusive)) {
+            Err(Errno::WOULDBLOCK) => Ok(None),
+            held => held.map(Some),
+        };
+        // A process that waits for the directory takes the file again and again, each time for a moment.
+        retry_for(BUSY_MAX, hold)?.ok_or_else(|| taken(&lock))?;
+        if text_of(&lock.file).is_some_and(|text| text.is_empty()) {
+            lock.sign();
+        }
+        let woken = RootLock::new(&self.root, &self.name, dir, lock);
+        // The signature was just compared, so the next check needs no further handle.
+        locked(&woken.file).seen = woken.seen()?;
+        Ok(woken)
+    }
+}
+
+/// The lock of a whole tree.
+#[derive(Debug)]
+pub(crate) struct RootLock {
+    root: PathBuf,
+    name: PathBuf,
+    dir: Flocked,
+    file: Mutex<Signed>,
+    /// `None` if the system has no watches left.
+    events: Option<OwnedFd>,
+    followed: AtomicI32,
+    /// The next look has to report that something may have happened, whatever the events say.
+    is_owed: AtomicBool,
+    is_shared: bool,
+    /// When the last check was, in milliseconds of the system's clock.
+    checked_at: AtomicU64,
+}
+
+/// The lock file, and what shows that no other process has signed it.
+#[derive(Debug)]
+struct Signed {
+    lock: RealLock,
+    seen: Option<FileVersion>,
+}
+
+type FileVersion = (u64, i64, u32);
+
+impl RootLock {
+    /// Locks a tree. `open` opens the file, and creates it if it is missing.
+    pub(crate) fn take(
+        root: &Path,
+        beneath: impl AsFd,
+        name: &Path,
+        open: impl Fn() -> io::Result<OwnedFd>,
+    ) -> Result<RootLock, LockError> {
+        let dir =
+            openat(beneath, ".", ROOT_FLAGS, Mode::empty()).map_err(|errno| LockError::Io(errno.into()))?;
+        let dir = Flocked::new(dir);
+        let mut lock = retry_for(BUSY_MAX, || {
+            // The file is locked first, because it names its owner. It is released if the directory is busy,
+            // because an owner whose file was deleted needs the new one.
+            let file = open().map_err(LockError::Io)?;
+            let has_other_names = fstat(&file).is_ok_and(|stat| stat.st_nlink > 1);
+            match RealLock::hold(file) {
+                // A copy of the tree by hard links has the same file, which the owner of the original holds.
+                Err(LockError::Held { .. }) if has_other_names && lock_dir(&dir) => {
+                    unlinkat(&dir, name, AtFlags::empty()).map_err(|errno| LockError::Io(errno.into()))?;
+                    Ok(None)
+                }
+                held => {
+                    let lock = held?;
+                    Ok(lock_dir(&dir).then_some(lock))
+                }
+            }
+        })?
+        .ok_or(LockError::Held { pid: None })?;
+        lock.sign();
+        let taken = RootLock::new(root, name, dir, lock);
+        taken.check().map_err(|lost| match lost {
+            Lost::Taken { pid } => LockError::Held { pid },
+            Lost::Moved => LockError::Io(io::ErrorKind::NotFound.into()),
+            Lost::Io(error) => LockError::Io(error),
+        })?;
+        Ok(taken)
+    }
+
+    fn new(root: &Path, name: &Path, dir: Flocked, lock: RealLock) -> RootLock {
+        RootLock {
+            root: root.to_owned(),
+            name: name.to_owned(),
+            is_shared: is_remote(&dir),
+            dir,
+            file: Mutex::new(Signed { lock, seen: None }),
+            events: watch(root, name).ok(),
+            followed: AtomicI32::new(NOTHING),
+            is_owed: AtomicBool::new(false),
+            checked_at: AtomicU64::new(0),
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        let since =
+            Clock::system().monotonic_coarse_ms().saturating_sub(self.checked_at.load(Ordering::Relaxed));
+        self.is_shared || since >= CHECK_EVERY_MS
+    }
+
+    fn has_events(&self) -> bool {
+        let Some(events) = &self.events else { return true };
+        !matches!(read(events, &mut [MaybeUninit::uninit(); EVENT_BYTES][..]), Err(Errno::AGAIN))
+    }
+
+    fn check(&self) -> Result<(), Lost> {
+        self.checked_at.store(Clock::system().monotonic_coarse_ms(), Ordering::Relaxed);
+        if !leads_to(&self.root, &self.dir)? {
+            return Err(Lost::Moved);
+        }
+        let mut file = locked(&self.file);
+        let seen = self.seen()?;
+        if seen.is_some() && seen == file.seen {
+            return Ok(());
+        }
+        // The file was not seen before, has changed, or is missing.
+        let there = open_lock_file(&self.dir, &self.name)?;
+        if !file.lock.is_of(&there)? {
+            // Another process has deleted the file. The directory was locked all the time.
+            file.lock = Self::relock(&there)?;
+            if let Some(events) = &self.events {
+                // If this fails, the next check comes by time.
+                inotify::add_watch(events, self.root.join(&self.name), FILE_EVENTS).unwrap_or_default();
+            }
+        } else if !file.lock.is_signed_in(&there) {
+            return Err(Lost::Taken { pid: owner(&there) });
+        }
+        file.seen = self.seen()?;
+        Ok(())
+    }
+
+    /// Locks the file that has replaced the deleted one.
+    fn relock(there: &OwnedFd) -> Result<RealLock, Lost> {
+        let mut rival = None;
+        let taken = retry_for(RIVAL_MAX, || match RealLock::take(there.try_clone()?) {
+            Err(LockError::Held { pid }) => {
+                rival = pid;
+                Ok(None)
+            }
+            Err(LockError::Io(error)) => Err(error),
+            Ok(lock) => Ok(Some(lock)),
+        })?;
+        taken.ok_or(Lost::Taken { pid: rival })
+    }
+
+    /// Returns which file has the name, and when it was last changed.
+    fn seen(&self) -> Result<Option<FileVersion>, Lost> {
+        let how = AtFlags::SYMLINK_NOFOLLOW
+            | if self.is_shared { AtFlags::STATX_FORCE_SYNC } else { AtFlags::empty() };
+        match statx(&self.dir, &self.name, how, StatxFlags::INO | StatxFlags::CTIME) {
+            Ok(stat) => Ok(Some((stat.stx_ino, stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec))),
+            // The file is missing, or the container does not permit the call. The next check is then a
+            // complete one.
+            Err(Errno::NOENT | Errno::NOSYS | Errno::PERM) => Ok(None),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    /// See [`DirLock::look`](crate::DirLock::look).
+    pub(crate) fn look(&self) -> Result<bool, Lost> {
+        let is_owed = self.is_owed.swap(false, Ordering::Relaxed);
+        if self.has_events() || self.is_due() {
+            self.check()?;
+            return Ok(true);
+        }
+        Ok(is_owed || self.followed.load(Ordering::Relaxed) == NOTHING)
+    }
+
+    /// See [`DirLock::look_ahead`](crate::DirLock::look_ahead).
+    pub(crate) fn look_ahead(&self) -> Result<(), Lost> {
+        if !self.is_due() {
+            return Ok(());
+        }
+        // The caller of `look` checks its files by time too, and this check takes its turn.
+        self.is_owed.store(true, Ordering::Relaxed);
+        self.check()
+    }
+
+    /// See [`DirLock::follow`](crate::DirLock::follow).
+    pub(crate) fn follow(&self, path: &Path) {
+        let Some(events) = &self.events else { return };
+        let watched = inotify::add_watch(events, &self.root, DIR_EVENTS)
+            .and_then(|_| inotify::add_watch(events, self.root.join(path), DIR_EVENTS))
+            .unwrap_or(NOTHING);
+        // What happened before the watch began is not among its events.
+        self.is_owed.store(true, Ordering::Relaxed);
+        let before = self.followed.swap(watched, Ordering::Relaxed);
+        if before != NOTHING && before != watched {
+            // If the directory was removed, its watch is already gone.
+            inotify::remove_watch(events, before).unwrap_or_default();
+        }
+    }
+}
+
+const FILE_EVENTS: WatchFlags = WatchFlags::ATTRIB
+    .union(WatchFlags::MOVE_SELF)
+    .union(WatchFlags::DELETE_SELF)
+    .union(WatchFlags::DONT_FOLLOW);
+
+const DIR_EVENTS: WatchFlags = WatchFlags::CLOSE_WRITE
+    .union(WatchFlags::DELETE)
+    .union(WatchFlags::MOVE)
+    .union(WatchFlags::MOVE_SELF)
+    .union(WatchFlags::DELETE_SELF);
+
+/// Watches the file, the directory, and those above it.
+fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
+    let queue = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK)?;
+    inotify::add_watch(&queue, root.join(name), FILE_EVENTS)?;
+    for dir in root.ancestors().filter(|dir| dir.parent().is_some()) {
+        // A directory that may not be read is checked by time.
+        inotify::add_watch(&queue, dir, WatchFlags::MOVE_SELF | WatchFlags::DELETE_SELF).unwrap_or_default();
+    }
+    Ok(queue)
+}
+
+/// Opens the lock file of a tree that this process owns, and creates it if it was deleted.
+fn open_lock_file(dir: &Flocked, name: &Path) -> io::Result<OwnedFd> {
+    let how = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
+    match openat(dir, name, how, Mode::empty()) {
+        Err(Errno::NOENT) => {
+            let made = openat(dir, name, how | OFlags::CREATE, FILE_MODE)?;
+            FileOwner::of(dir)?.apply_to(&made);
+            Ok(made)
+        }
+        there => Ok(there?),
+    }
+}
+
+/// Returns true if no other process holds the directory.
+fn lock_dir(dir: &Flocked) -> bool {
+    // NFS locks no directories, so the file must be enough.
+    retry_on_intr(|| flock(dir, FlockOperation::NonBlockingLockExclusive)) != Err(Errno::WOULDBLOCK)
+}
+
+/// Tries until there is a result or the time is over, because no event reports that a lock is free.
+fn retry_for<T, E>(
+    time: Duration,
+    mut attempt: impl FnMut() -> Result<Option<T>, E>,
+) -> Result<Option<T>, E> {
+    let clock = Clock::system();
+    let began = clock.monotonic();
+    loop {
+        let found = attempt()?;
+        if found.is_some() || clock.monotonic().saturating_sub(began) >= time {
+            return Ok(found);
+        }
+        poll(&mut [], Some(&BUSY_PAUSE)).unwrap_or_default();
+    }
+}
+
+/// The length of the process id in a lock file, with the blanks after it. Earlier versions read this many
+/// bytes as a number.
+const PID_BYTES: usize = 15;
+
+/// More bytes than an owner writes.
+const BYTES_MAX: usize = 256;
+
+/// An open file or directory that may be locked, and is unlocked when this is dropped.
+///
+/// The lock belongs to the open file, and the system ends it when the last descriptor is closed. That is not soon
+/// enough: while another thread starts a program, the new process has a copy of every descriptor.
+#[derive(Debug)]
+struct Flocked {
+    file: OwnedFd,
+    /// The process that unlocks it. A fork that drops its copy must not end the lock of its parent.
+    pid: Option<u32>,
+}
+
+impl Flocked {
+    fn new(file: OwnedFd) -> Flocked {
+        Flocked { file, pid: Some(process::id()) }
+    }
+}
+
+impl AsFd for Flocked {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+}
+
+impl Drop for Flocked {
+    fn drop(&mut self) {
+        if self.pid == Some(process::id()) {
+            // If this fails, the lock ends with the last descriptor.
+            retry_on_intr(|| flock(&self.file, FlockOperation::Unlock)).unwrap_or_default();
+        }
+    }
+}
+
+/// The lock of a file. The system releases it however the process ends.
+#[derive(Debug)]
+pub(crate) struct RealLock {
+    file: Flocked,
+    signature: String,
+}
+
+impl Held for RealLock {}
+
+impl RealLock {
+    pub(crate) fn take(file: OwnedFd) -> Result<RealLock, LockError> {
+        let mut lock = RealLock::hold(file)?;
+        lock.sign();
+        Ok(lock)
+    }
+
+    /// Locks a file without signing it, because its former owner would see the signature.
+    pub(crate) fn hold(file: OwnedFd) -> Result<RealLock, LockError> {
+        match retry_on_intr(|| flock(&file, FlockOperation::NonBlockingLockExclusive)) {
+            Err(Errno::WOULDBLOCK) => Err(LockError::Held { pid: owner(&file) }),
+            Err(Errno::NOLCK) => Err(LockError::Io(io::Error::new(io::ErrorKind::Unsupported, NO_LOCKS))),
+            Err(errno) => Err(LockError::Io(errno.into())),
+            Ok(()) => Ok(RealLock { file: Flocked::new(file), signature: signature() }),
+        }
+    }
+
+    pub(crate) fn sign(&mut self) {
+        // A full disk may have no room for the signature. Then no message names the owner, and the text that
+        // is there counts as the signature.
+        if sign(&self.file, &self.signature).is_err() {
+            self.signature = text_of(&self.file).unwrap_or_default();
+        }
+    }
+
+    /// Returns true if this is the lock of that open file.
+    pub(crate) fn is_of(&self, file: impl AsFd) -> io::Result<bool> {
+        let (own, other) = (fstat(&self.file)?, fstat(file)?);
+        Ok((own.st_dev, own.st_ino) == (other.st_dev, other.st_ino))
+    }
+
+    /// Returns true if no other process has signed the file since. On a mount that does not pass on locks,
+    /// others may hold it too.
+    pub(crate) fn is_signed_in(&self, file: impl AsFd) -> bool {
+        // If a full disk had no room for this signature, it had none for others.
+        text_of(file).is_none_or(|text| text.is_empty() || text == self.signature)
+    }
+}
+
+const NO_LOCKS: &str = "its file system has no lock service; on NFS start the one of the server (rpc.statd), or mount with \
+                        `local_lock=flock` where no other machine uses the directory";
+
+/// Returns the signature of an owner: its process id, where this id is valid, and when it took the lock.
+fn signature() -> String {
+    let now = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    format!("{:<PID_BYTES$}\n{}\n{now}\n", process::id(), pid_scope().unwrap_or_default())
+}
+
+fn sign(file: impl AsFd, text: &str) -> rustix::io::Result<()> {
+    // The file is emptied first, so that between the two calls others see no owner instead of a dead one.
+    ftruncate(&file, 0)?;
+    pwrite(&file, text.as_bytes(), 0).map(drop)
+}
+
+fn text_of(file: impl AsFd) -> Option<String> {
+    let mut bytes = [0; BYTES_MAX];
+    let len = pread(file, &mut bytes, 0).ok()?;
+    std::str::from_utf8(bytes.get(..len)?).ok().map(str::to_owned)
+}
+
+/// Returns the process that holds a lock. Returns `None` if this is not written yet, or if the process is not
+/// visible here because it is in another container.
+pub(crate) fn owner(file: impl AsFd) -> Option<u32> {
+    let text = text_of(file)?;
+    let mut lines = text.lines();
+    let pid: u32 = lines.next()?.trim_end().parse().ok()?;
+    let is_here = match lines.next() {
+        Some(scope) if !scope.is_empty() => pid_scope()? == scope,
+        // An earlier version wrote only the number. If it is the number of this process, it is probably from
+        // another container.
+        _ => pid != process::id(),
+    };
+    let is_dead = test_kill_process(Pid::from_raw(i32::try_from(pid).ok()?)?) == Err(Errno::SRCH);
+    (is_here && !is_dead).then_some(pid)
+}
+
+/// Identifies the start of the machine, and the namespace in which process ids are valid. Each container has
+/// its own.
+fn pid_scope() -> Option<String> {
+    let namespace = readlink("/proc/self/ns/pid", Vec::new()).ok()?.into_string().ok()?;
+    let boot =
+        open("/proc/sys/kernel/random/boot_id", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let mut bytes = [0; 64];
+    let len = read(&boot, &mut bytes).ok()?;
+    Some(format!("{namespace} {}", std::str::from_utf8(bytes.get(..len)?).ok()?.trim_end()))
+}
