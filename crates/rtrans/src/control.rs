@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::append::{AppendKey, KeyedAppend};
+use crate::append_key::{AppendKey, KeyedAppend};
 use crate::bytes::{crc32, on_disk, u32_at, u64_at};
+use crate::consumer_name::ConsumerName;
 use crate::ids::TransId;
-use crate::read::positions::ConsumerName;
 use crate::timelines::{Fork, Timelines};
 
 /// Bytes after the controls of a batch: their checksum and their length.
@@ -55,6 +55,17 @@ on_disk! {
         /// The consumer was removed. A later one of the same name starts with the first record, and with a higher
         /// generation.
         pub(crate) is_removed: bool at 24,
+    }
+}
+
+impl Position {
+    /// Moves the position to the present timeline. Records that were rolled back since no longer count.
+    pub(crate) fn rebased(self, timelines: &Timelines) -> Position {
+        let transid =
+            timelines.rolled_back_to(self.timeline).map_or(self.transid, |after| self.transid.min(after));
+        // A higher number is from a future that a log does not know after it was restored from a backup.
+        let timeline = if timelines.is_ahead(self.timeline) { self.timeline } else { timelines.current() };
+        Position { transid, timeline, ..self }
     }
 }
 

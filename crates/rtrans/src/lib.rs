@@ -41,13 +41,17 @@
 //! Records are read in that thread, usually from the page cache.
 
 mod append;
+mod append_key;
+mod audit;
 mod bytes;
 mod codec;
+mod consumer_name;
 mod control;
 pub mod doctor;
 #[cfg(feature = "async")]
 mod errand;
 mod error;
+mod findings;
 mod format1;
 mod format2;
 mod frame;
@@ -62,12 +66,17 @@ mod names;
 mod options;
 mod ownership;
 mod parameters;
+mod pieces;
+mod positions;
 mod read;
+mod record;
 mod recovery;
 mod rewrite;
+mod snapshot;
 mod store;
 mod sync;
 mod tail_page;
+mod ticket;
 mod timelines;
 mod unshare;
 mod witness;
@@ -75,15 +84,15 @@ mod worker;
 
 pub use host::{Clock, Disk, Scheduling, TimeSource};
 
-pub use append::{Ack, AppendKey, Appended, Batch, KeyedAppend, Ticket};
+pub use append::{Ack, Appended, Batch};
+pub use append_key::{AppendKey, KeyedAppend};
 pub use codec::Codec;
 pub use error::{Corruption, Error};
+pub use findings::{CheckProgress, Finding, FindingKind, Findings, Severity};
 pub use ids::{NoPlace, Place, TransId, TypeNo};
 pub use log::Log;
 pub use maintenance::backup::BackedUp;
-pub use maintenance::check::{
-    CheckProgress, Finding, FindingKind, Findings, Scrub, ScrubStop, Severity, check, check_on, check_watched,
-};
+pub use maintenance::check::{Scrub, ScrubStop, check, check_on, check_watched};
 pub use maintenance::import::{Imported, import, import_from, resume_import};
 pub use maintenance::repair::{Action, Plan, Repaired, plan_repair, repair, repair_on};
 pub use maintenance::retention::{Blocker, Consumers, Retention, Trimmed};
@@ -93,7 +102,8 @@ pub use parameters::Parameters;
 pub use read::consumer::{Consumer, ConsumerStatus};
 pub use read::follow::{Follow, FollowStop};
 pub use read::reader::{Moment, Reader};
-pub use read::record::{IntoRecords, Record, RecordBatch, RecordRef, Records};
 pub use read::scan::{Batches, Scan, ScanRev};
+pub use record::{IntoRecords, Record, RecordBatch, RecordRef, Records};
 pub use recovery::{Clamped, Recovery, Torn};
+pub use ticket::Ticket;
 pub use timelines::Likeness;

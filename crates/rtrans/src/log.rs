@@ -8,8 +8,10 @@ use std::time::SystemTime;
 
 use host::{Clock, Disk, if_there};
 
-use crate::append::{Ack, Appended, Batch, KeyedAppend, Ticket};
+use crate::append::{Ack, Appended, Batch};
+use crate::append_key::KeyedAppend;
 use crate::bytes::micros_of;
+use crate::consumer_name::ConsumerName;
 use crate::control::{Control, Position};
 #[cfg(feature = "async")]
 use crate::errand::{self, Errand};
@@ -23,17 +25,18 @@ use crate::metrics::Metrics;
 use crate::options::{Create, Level, Options, Threads};
 use crate::ownership::{self, Ownership};
 use crate::parameters::{METADATA, Parameters};
+use crate::positions;
 use crate::read::consumer::{Consumer, ConsumerStatus};
 use crate::read::follow::Follow;
-use crate::read::positions::{self, ConsumerName};
 use crate::read::read_only::{open_dir, read_parameters};
 use crate::read::reader::{Reader, Source};
-use crate::read::record::Record;
 use crate::read::scan::{Batches, Scan, ScanRev};
+use crate::record::Record;
 use crate::recovery::Recovery;
-use crate::store::{Format1, adopt_positions};
+use crate::store::{Store, adopt_positions};
 use crate::sync::Mutex;
 use crate::tail_page::{self, TailPage};
+use crate::ticket::Ticket;
 use crate::timelines::Fork;
 use crate::unshare::unshare;
 
@@ -112,10 +115,8 @@ impl Log {
         // start.
         let tail = tail_page::try_read(disk)?;
         let ownership = Ownership::new(disk, lock);
-        let (mut store, segments, mut recovery, pool) = match parameters.format_version {
-            1 => Format1::open(disk, &parameters, tail, options.threads, ownership)?,
-            _ => format2::writer::open(disk, clock, &parameters, tail, options.threads, ownership)?,
-        };
+        let (mut store, segments, mut recovery, pool) =
+            Store::open(disk, clock, &parameters, tail, options.threads, ownership)?;
         let was_closed = tail.is_some_and(|tail| tail.is_clean);
         recovery.clamped = adopt_positions(disk, &mut store, was_closed, micros_of(clock.wall()))?;
         let tail = TailPage::open(disk)?;

@@ -6,8 +6,9 @@ use std::sync::{Arc, Condvar, Mutex, Weak};
 
 use host::{DirLock, Disk, LockError, locked};
 
+use crate::consumer_name::ConsumerName;
 use crate::error::Error;
-use crate::read::positions::{ConsumerName, TRANSID};
+use crate::positions::TRANSID;
 
 /// The directory with the locks.
 const LOCKS: &str = "transid.lock";

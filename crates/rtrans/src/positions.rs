@@ -11,11 +11,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use host::{Disk, File, Kind, if_there};
 
 use crate::bytes::{has_crc, u64_at, with_crc};
+use crate::consumer_name::ConsumerName;
 use crate::control::{LogState, Position};
 use crate::error::Error;
 use crate::rewrite;
@@ -38,28 +38,6 @@ pub(crate) fn later(in_file: Option<Position>, in_log: Option<Position>, state: 
     let in_file = in_file.map(|position| position.rebased(&state.timelines));
     let later = [in_file, in_log].into_iter().flatten().max_by_key(|position| position.generation);
     later.unwrap_or_default()
-}
-
-const NAME_BYTES_MAX: usize = 64;
-
-/// The name of a consumer, checked.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct ConsumerName(Arc<str>);
-
-impl ConsumerName {
-    pub(crate) fn new(name: &str) -> Result<ConsumerName, Error> {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain);
-        if is_name && name != "." && name != ".." {
-            Ok(ConsumerName(name.into()))
-        } else {
-            Err(Error::BadName { name: name.to_owned() })
-        }
-    }
-
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
 /// The directory of the positions.
@@ -213,16 +191,6 @@ fn decode_slot(slot: &[u8]) -> Option<Position> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_plain_names_of_1_to_64_bytes_are_taken() {
-        for name in ["a", "sealer-1", "A.b_c", &"x".repeat(64)] {
-            assert!(ConsumerName::new(name).is_ok(), "{name}");
-        }
-        for name in ["", ".", "..", "a/b", "a b", "ä", "a\0", &"x".repeat(65)] {
-            assert!(ConsumerName::new(name).is_err(), "{name}");
-        }
-    }
 
     fn of(transid: u64, generation: u64) -> Position {
         Position { transid, generation, timeline: generation * 3, is_removed: false }

@@ -7,9 +7,7 @@ pub(crate) mod follow;
 mod history;
 #[cfg(feature = "async")]
 mod lookout;
-pub(crate) mod positions;
 pub(crate) mod read_only;
 pub(crate) mod reader;
-pub(crate) mod record;
 pub(crate) mod roles;
 pub(crate) mod scan;

@@ -7,7 +7,7 @@ use std::{iter, mem};
 use host::File;
 
 use crate::error::Error;
-use crate::store::in_pieces;
+use crate::pieces::in_pieces;
 
 /// The bytes between two multiples of this are all read before any of them is written.
 ///

@@ -5,8 +5,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use host::{Disk, File};
+use host::{Clock, Disk, File};
 
+use crate::consumer_name::ConsumerName;
 use crate::control::{Control, LogState, Position};
 use crate::error::Error;
 use crate::format2::pool::{BackgroundJob, SegmentPool};
@@ -15,8 +16,8 @@ use crate::ids::TransId;
 use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
-use crate::read::positions::{self, ConsumerName};
-use crate::read::record::{RUN_BYTES, Record, RecordBatch, Selected};
+use crate::positions;
+use crate::record::{RUN_BYTES, Record, RecordBatch, Selected};
 use crate::recovery::{Clamped, Recovery};
 use crate::tail_page::Tail;
 use crate::timelines::PublishedTimelines;
@@ -57,6 +58,23 @@ pub(crate) enum Segments {
 }
 
 impl Store {
+    /// Opens a log for writing. `tail` is the content of the file `tail`.
+    pub(crate) fn open(
+        disk: &Disk,
+        clock: &Clock,
+        parameters: &Parameters,
+        tail: Option<Tail>,
+        threads: Threads,
+        ownership: Ownership,
+    ) -> Result<OpenedStore, Error> {
+        if parameters.format_version == 1 {
+            return Format1::open(disk, parameters, tail, threads, ownership);
+        }
+        let format2::writer::Opened { writer, segments, recovery, pool } =
+            format2::writer::open(disk, clock, parameters, tail, threads, ownership)?;
+        Ok((Store::Format2(Box::new(writer)), Segments::Format2(segments), recovery, Some(pool)))
+    }
+
     /// Checks that the log still belongs to this writer, and that no other program has changed the files that new
     /// records need. Returns how closely it has looked. At [`Level::Disk`] it may leave a part to the sync.
     ///
@@ -241,8 +259,7 @@ impl Store {
 }
 
 impl Format1 {
-    /// Opens a log for writing. `tail` is the content of the file `tail`.
-    pub(crate) fn open(
+    fn open(
         disk: &Disk,
         parameters: &Parameters,
         tail: Option<Tail>,
@@ -470,21 +487,4 @@ pub(crate) fn adopt_positions(
         store.write_controls(controls)?;
     }
     Ok(clamped)
-}
-
-/// How many bytes are written at a time, in whole blocks. Larger writes are slower on some machines.
-pub(crate) const WRITE_BYTES: usize = 64 << 10;
-
-/// Calls `write` for pieces of some bytes, with the offset of each.
-pub(crate) fn in_pieces(
-    bytes: &[u8],
-    offset: u64,
-    write: impl Fn(&[u8], u64) -> io::Result<()>,
-) -> Result<(), Error> {
-    let mut at = offset;
-    for piece in bytes.chunks(WRITE_BYTES) {
-        write(piece, at)?;
-        at += piece.len() as u64;
-    }
-    Ok(())
 }

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
-use crate::control::Position;
 use crate::ids::{Place, TransId, unique_number};
 
 /// How many timelines are remembered. A consumer that missed more rollbacks than this is set back to the
@@ -169,17 +168,6 @@ impl PublishedTimelines {
 
     pub(crate) fn get(&self) -> std::sync::Arc<Timelines> {
         self.timelines.load_full()
-    }
-}
-
-impl Position {
-    /// Moves the position to the present timeline. Records that were rolled back since no longer count.
-    pub(crate) fn rebased(self, timelines: &Timelines) -> Position {
-        let transid =
-            timelines.rolled_back_to(self.timeline).map_or(self.transid, |after| self.transid.min(after));
-        // A higher number is from a future that a log does not know after it was restored from a backup.
-        let timeline = if timelines.is_ahead(self.timeline) { self.timeline } else { timelines.current() };
-        Position { transid, timeline, ..self }
     }
 }
 

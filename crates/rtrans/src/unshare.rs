@@ -8,7 +8,7 @@ use host::{Disk, Kind};
 use crate::error::Error;
 use crate::names::numbered;
 use crate::parameters::{METADATA, Parameters};
-use crate::read::positions::{self, TRANSID};
+use crate::positions::{self, TRANSID};
 use crate::tail_page::TAIL;
 
 /// How many data files a writer may change when it starts: the last one of format 2, and those that were

@@ -7,10 +7,11 @@ use super::files::{Files, last_used_slot, list_dirs, list_files};
 use super::geometry::{FileKind, dir_path};
 use super::recover::missing_dirs;
 use super::segments::SegmentSet;
+use crate::audit::Audit;
 use crate::error::{Corruption, Error};
-use crate::maintenance::backup::Snapshot;
-use crate::maintenance::check::{Audit, FindingKind, Severity};
+use crate::findings::{FindingKind, Severity};
 use crate::parameters::Parameters;
+use crate::snapshot::Snapshot;
 use crate::tail_page::{self, Tail};
 
 /// Checks a whole log.

@@ -14,7 +14,7 @@ use super::stored::Form;
 use crate::error::{Corruption, Error};
 use crate::horizon::Horizon;
 use crate::parameters::Parameters;
-use crate::read::record::RecordBatch;
+use crate::record::RecordBatch;
 use crate::tail_page;
 
 /// How many bytes of records are read at once.

@@ -16,7 +16,7 @@ use crate::frame::{FRAME_HEAD_BYTES, Unframed};
 use crate::horizon::Horizon;
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
-use crate::read::record::{Record, RecordBatch, Times};
+use crate::record::{Record, RecordBatch, Times};
 use crate::tail_page;
 use crate::timelines::PublishedTimelines;
 

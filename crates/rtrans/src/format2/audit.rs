@@ -12,11 +12,12 @@ use super::recover::{self, Found, data_files, files_in_dirs};
 use super::segment::{Segment, data_path, read_head};
 use super::segment_head::SegmentHead;
 use super::walk::Lost;
+use crate::audit::Audit;
 use crate::error::{Corruption, Error};
-use crate::maintenance::backup::Snapshot;
-use crate::maintenance::check::{Audit, FindingKind, Severity};
+use crate::findings::{FindingKind, Severity};
 use crate::options::Threads;
 use crate::parameters::Parameters;
+use crate::snapshot::Snapshot;
 use crate::tail_page::{self, Tail};
 
 /// Checks a whole log.

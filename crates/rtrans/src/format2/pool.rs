@@ -13,7 +13,7 @@ use crate::format2::segment::{Segment, data_path};
 use crate::format2::segment_head::SegmentHead;
 use crate::names::numbered;
 use crate::parameters::Parameters;
-use crate::store::{WRITE_BYTES, in_pieces};
+use crate::pieces::{WRITE_BYTES, in_pieces};
 use crate::witness::{Scrutiny, Witness};
 
 /// The length of the first file of a log, which is all the space that a small log takes. Later files grow from it.

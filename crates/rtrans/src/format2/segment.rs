@@ -17,7 +17,7 @@ use crate::format2::walk::{FoundBatch, Lost};
 use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame, verify_frames};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
-use crate::read::record::{Record, RecordBatch, Times};
+use crate::record::{Record, RecordBatch, Times};
 
 /// How many bytes are read together with a record's header, before the record's length is known.
 const NEAR_BYTES: usize = 256;

@@ -16,7 +16,7 @@ use super::segment::{Segment, data_path};
 use super::segment_head::SegmentHead;
 use crate::error::{Corruption, Error};
 use crate::parameters::Parameters;
-use crate::read::record::{Record, RecordBatch, Selected};
+use crate::record::{Record, RecordBatch, Selected};
 use crate::timelines::PublishedTimelines;
 
 /// How many data files are opened before the unused ones are closed. Each file and each index needs a memory

@@ -10,7 +10,7 @@ use crate::bytes::time_of;
 use crate::error::Error;
 use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame};
 use crate::ids::{TransId, TypeNo};
-use crate::read::record::{RUN_BYTES, Row, Selected};
+use crate::record::{RUN_BYTES, Row, Selected};
 
 /// How many records are looked up at a time. With this many, the processor can fetch several from memory at
 /// once.

@@ -23,8 +23,9 @@ use crate::ids::unique_number;
 use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
+use crate::pieces::in_pieces;
+use crate::recovery::Recovery;
 use crate::rewrite;
-use crate::store::{OpenedStore, Segments, Store, in_pieces};
 use crate::tail_page::Tail;
 use crate::timelines::Fork;
 use crate::witness::{Scrutiny, Witness};
@@ -91,6 +92,15 @@ struct Active {
     is_dirty: bool,
 }
 
+/// A log that was opened for writing.
+#[derive(Debug)]
+pub(crate) struct Opened {
+    pub(crate) writer: Writer,
+    pub(crate) segments: Arc<SegmentSet>,
+    pub(crate) recovery: Recovery,
+    pub(crate) pool: Arc<SegmentPool>,
+}
+
 /// Opens a log for writing. Its end is repaired durably before anything is appended.
 pub(crate) fn open(
     disk: &Disk,
@@ -99,7 +109,7 @@ pub(crate) fn open(
     tail: Option<Tail>,
     threads: Threads,
     ownership: Ownership,
-) -> Result<OpenedStore, Error> {
+) -> Result<Opened, Error> {
     let mut found = recover::find(disk, parameters, tail, threads)?;
     let pool = Arc::new(SegmentPool::new(disk, parameters));
     pool.put_aside(&found.strays)?;
@@ -147,7 +157,7 @@ pub(crate) fn open(
     writer.state.first = first;
     writer.drop_before(first);
     writer.note_missing_indexes(&found.slots);
-    Ok((Store::Format2(Box::new(writer)), Segments::Format2(segments), recovery, Some(pool)))
+    Ok(Opened { writer, segments, recovery, pool })
 }
 
 /// Opens the last file to continue writing it.
@@ -232,7 +242,7 @@ impl Writer {
         self.durable.seq.saturating_sub(1)
     }
 
-    /// See [`Store::expect_intact`]. Earlier files count until they are synced, because a start ends the log at the
+    /// Checks the log and its files before a commit. Earlier files count until they are synced, because a start ends the log at the
     /// first unsynced batch that is missing.
     pub(crate) fn expect_intact(&self, level: Level) -> Result<Scrutiny, Error> {
         let scrutiny = self.ownership.expect()?;

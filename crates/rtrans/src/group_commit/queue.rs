@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::round::Round;
 use super::unclaimed::Unclaimed;
-use crate::append::{Appended, KeyedAppend};
+use crate::append::Appended;
+use crate::append_key::KeyedAppend;
 use crate::control::Control;
 use crate::error::Error;
 use crate::frame::{Outgoing, Unframed};

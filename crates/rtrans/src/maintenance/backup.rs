@@ -2,37 +2,26 @@
 //! as a log.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use host::Disk;
 
-use super::check::{Findings, check_on};
+use super::check::check_on;
 use crate::error::Error;
+use crate::findings::Findings;
 use crate::log::Log;
 use crate::options::Level;
 use crate::parameters::METADATA;
+use crate::positions::{self, TRANSID};
 use crate::read::beginnings;
-use crate::read::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
 use crate::read::reader::Reader;
 use crate::read::roles;
-use crate::tail_page::{Tail, TailPage};
+use crate::tail_page::TailPage;
 use crate::{format1, format2};
 
 /// How often copying starts again because the log was trimmed or rolled back in the meantime.
 const TRIES_MAX: u32 = 5;
-
-/// The files of a log at one moment.
-#[derive(Debug)]
-pub(crate) struct Snapshot {
-    /// The files in the order in which they must be copied, and how many bytes of each; `None` for the whole
-    /// file.
-    pub(crate) files: Vec<(PathBuf, Option<u64>)>,
-    /// Directories that the copy needs even if they are empty. In format 1, the lowest one says where the log begins.
-    pub(crate) dirs: Vec<PathBuf>,
-    /// The file `tail` of the copy.
-    pub(crate) tail: Tail,
-}
 
 /// The result of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

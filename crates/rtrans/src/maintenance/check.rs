@@ -1,7 +1,5 @@
 //! `check` and `Log::scrub`: read a whole log, and report everything that differs from what was written.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -9,130 +7,15 @@ use std::time::Duration;
 
 use host::{Clock, Disk};
 
+use crate::audit::Audit;
 use crate::control::Position;
 use crate::error::{Corruption, Error};
-use crate::ids::TransId;
+use crate::findings::{CheckProgress, FindingKind, Findings, Severity};
 use crate::log::Log;
 use crate::parameters::{METADATA, Parameters};
-use crate::read::positions::{self, ConsumerName};
+use crate::positions;
 use crate::read::read_only::{open_dir, read_parameters};
 use crate::{format1, format2};
-
-/// How many findings are listed. Even a log in which every file is damaged needs no longer list.
-const FINDINGS_MAX: usize = 10_000;
-
-/// The result of reading a whole log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Findings {
-    /// Everything that differs from what was written or is worth knowing, in the order in which it was found.
-    pub list: Vec<Finding>,
-    /// The first record and the last, or `None` if there are no records.
-    pub ids: Option<(TransId, TransId)>,
-    /// How many records were read and verified.
-    pub records: u64,
-    /// How many data files were read.
-    pub files: u64,
-    /// How many bytes they have.
-    pub bytes: u64,
-}
-
-/// One thing that differs from what was written, or is worth knowing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Finding {
-    /// What it means for the log.
-    pub severity: Severity,
-    /// What it is about.
-    pub kind: FindingKind,
-    /// Where it is, which records it concerns, and what was found.
-    pub at: Corruption,
-    /// For damage to records: the first missing id, and the first id after it that exists. Both are equal if
-    /// the damaged bytes contained no record.
-    pub(crate) gap: Option<(u64, u64)>,
-}
-
-/// What a finding means for the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// Nothing is wrong: a crash or an earlier repair has left the log like this.
-    Note,
-    /// Nothing is lost: the file can be rebuilt, or is corrected when a writer opens the log.
-    Mendable,
-    /// Something can no longer be read.
-    Damage,
-}
-
-impl Severity {
-    /// Returns its name: `note`, `mendable` or `damage`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Severity::Note => "note",
-            Severity::Mendable => "mendable",
-            Severity::Damage => "damage",
-        }
-    }
-}
-
-/// What a finding is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum FindingKind {
-    /// Records that cannot be read.
-    Records,
-    /// Records that an earlier repair has given up.
-    KnownGap,
-    /// An unfinished write at the end. Nothing in it had been acknowledged as durable.
-    TornTail,
-    /// A file that is used to find records, and can be rebuilt from them.
-    Index,
-    /// A consumer's position.
-    Position,
-    /// The parameters.
-    Metadata,
-}
-
-impl FindingKind {
-    /// Returns its name, such as `torn tail`.
-    pub fn name(self) -> &'static str {
-        match self {
-            FindingKind::Records => "records",
-            FindingKind::KnownGap => "known gap",
-            FindingKind::TornTail => "torn tail",
-            FindingKind::Index => "index",
-            FindingKind::Position => "position",
-            FindingKind::Metadata => "metadata",
-        }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}: {}", self.severity.name(), self.kind.name(), self.at)
-    }
-}
-
-/// The progress of a check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CheckProgress {
-    /// Bytes of data files that were already read.
-    pub bytes_done: u64,
-    /// Bytes of all data files.
-    pub bytes_all: u64,
-}
-
-impl Findings {
-    /// Returns true if every record that was ever durable can be read, except those that a repair has given
-    /// up.
-    pub fn is_sound(&self) -> bool {
-        self.worst() < Some(Severity::Damage)
-    }
-
-    /// Returns the highest severity that was found, or `None` if nothing was found.
-    pub fn worst(&self) -> Option<Severity> {
-        self.list.iter().map(|finding| finding.severity).max()
-    }
-}
 
 /// Reads the whole log in a directory. Each file is read from the device, and not from memory, where the
 /// system allows it.
@@ -206,66 +89,6 @@ pub(crate) fn is_whole_with(disk: &Disk, parameters: &Parameters) -> Result<bool
         }
         Err(Error::Corrupt(_) | Error::Unsupported { .. }) => Ok(false),
         Err(error) => Err(error),
-    }
-}
-
-/// Collects the results of a check, for both formats.
-pub(crate) struct Audit<'a> {
-    pub(crate) findings: Findings,
-    pub(crate) progress: CheckProgress,
-    /// The id after the last record, even if all records were trimmed.
-    next: u64,
-    /// The positions of consumers that are stored in the log itself.
-    pub(crate) positions: BTreeMap<ConsumerName, Position>,
-    watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>,
-}
-
-impl<'a> Audit<'a> {
-    fn new(watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>) -> Audit<'a> {
-        let (findings, progress) = (Findings::default(), CheckProgress::default());
-        Audit { findings, progress, next: 1, positions: BTreeMap::new(), watch }
-    }
-
-    /// Notes which records there are: those from `first` to before `next`.
-    pub(crate) fn set_bounds(&mut self, first: u64, next: u64) {
-        self.next = next;
-        let ids = TransId::new(first).zip(TransId::new(next.saturating_sub(1)));
-        self.findings.ids = ids.filter(|(first, last)| first <= last);
-    }
-
-    /// Adds a finding that is not damage to records.
-    pub(crate) fn note(&mut self, severity: Severity, kind: FindingKind, at: Corruption) {
-        self.push(Finding { severity, kind, at, gap: None });
-    }
-
-    /// Adds a finding about missing records, from `first` to before `upto`. Adjacent gaps become one finding.
-    pub(crate) fn note_gap(&mut self, at: Corruption, first: u64, upto: u64) {
-        let follows =
-            |last: &mut Finding| last.at.path == at.path && last.gap.is_some_and(|(_, after)| after == first);
-        let (at, first) = match self.findings.list.pop_if(follows) {
-            Some(last) => (last.at, last.gap.map_or(first, |(first, _)| first)),
-            None => (at, first),
-        };
-        let (at, gap) = (at.losing(first, upto.saturating_sub(1)), Some((first, upto)));
-        self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
-    }
-
-    /// Counts records that were read.
-    pub(crate) fn count_records(&mut self, records: u64, bytes: u64) -> Result<(), Error> {
-        self.findings.records = self.findings.records.saturating_add(records);
-        self.findings.bytes = self.findings.bytes.saturating_add(bytes);
-        self.progress.bytes_done = self.progress.bytes_done.saturating_add(bytes);
-        (self.watch)(self.progress)
-    }
-
-    fn note_metadata(&mut self, at: Corruption) {
-        self.note(Severity::Damage, FindingKind::Metadata, at);
-    }
-
-    fn push(&mut self, finding: Finding) {
-        if self.findings.list.len() < FINDINGS_MAX {
-            self.findings.list.push(finding);
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::ids::TransId;
 use crate::log::Log;
 use crate::options::Level;
 use crate::read::reader::Reader;
-use crate::read::record::{Record, RecordBatch};
+use crate::record::{Record, RecordBatch};
 
 /// How many bytes of records are appended at once. A larger record is appended alone.
 const BATCH_BYTES: usize = 256 << 10;

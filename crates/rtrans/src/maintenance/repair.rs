@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 
 use host::{Clock, Disk, if_there};
 
-use super::check::{Finding, FindingKind, Findings, Severity, check_on, is_whole_with};
+use super::check::{check_on, is_whole_with};
+use crate::consumer_name::ConsumerName;
 use crate::control::Control;
 use crate::error::{Corruption, Error};
+use crate::findings::{Finding, FindingKind, Findings, Severity};
 use crate::log::Log;
 use crate::options::{Create, Options};
 use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
-use crate::read::positions::{self, ConsumerName, TRANSID};
+use crate::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
 use crate::{format2, ownership};
 

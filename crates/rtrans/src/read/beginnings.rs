@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use host::{Disk, Kind, if_there};
 
-use super::positions::ConsumerName;
 use crate::bytes::{has_crc, put, u64_at, with_crc};
+use crate::consumer_name::ConsumerName;
 use crate::error::Error;
 use crate::ids::TransId;
 

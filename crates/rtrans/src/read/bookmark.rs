@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use super::beginnings;
-use super::positions::{self, ConsumerName};
 use super::reader::Reader;
+use crate::consumer_name::ConsumerName;
 use crate::control::{Control, Position};
 use crate::error::Error;
 use crate::group_commit::{Commit, Entry, Queued};
 use crate::ids::TransId;
 use crate::name_locks::NameLock;
+use crate::positions;
 
 /// The position of a consumer, and what is needed to move it.
 #[derive(Clone)]

@@ -8,11 +8,9 @@ use std::time::Duration;
 use super::beginnings;
 use super::bookmark::Bookmark;
 use super::follow::{Follow, Look};
-use super::positions::{self, ConsumerName};
 use super::reader::Reader;
-use super::record::Record;
 use super::roles;
-use crate::append::Ticket;
+use crate::consumer_name::ConsumerName;
 use crate::control::Position;
 #[cfg(feature = "async")]
 use crate::errand::{self, Errand};
@@ -21,6 +19,9 @@ use crate::group_commit::Queued;
 use crate::ids::TransId;
 #[cfg(feature = "async")]
 use crate::options::Threads;
+use crate::positions;
+use crate::record::Record;
+use crate::ticket::Ticket;
 #[cfg(feature = "async")]
 use crate::worker::Worker;
 

@@ -13,12 +13,12 @@ use host::Watch;
 #[cfg(feature = "async")]
 use super::lookout::Lookout;
 use super::reader::Reader;
-use super::record::{IntoRecords, RUN_BYTES, Record, RecordBatch};
 use super::scan::id_after;
 use crate::error::Error;
 use crate::ids::{Place, TransId};
 #[cfg(feature = "async")]
 use crate::options::Threads;
+use crate::record::{IntoRecords, RUN_BYTES, Record, RecordBatch};
 use crate::timelines::Timelines;
 
 /// An iterator over the records from a given one on, including those that are still to come, from

@@ -2,9 +2,9 @@
 //! purpose, and on which timelines its records were written.
 
 use super::consumer::ConsumerStatus;
-use super::positions::ConsumerName;
 use super::reader::Reader;
 use super::roles;
+use crate::consumer_name::ConsumerName;
 use crate::error::Error;
 use crate::ids::{Place, TransId};
 

@@ -11,12 +11,12 @@ use std::time::Duration;
 use host::{Clock, Disk, Watch, if_there};
 
 use super::reader::{Reader, Source};
+use crate::consumer_name::ConsumerName;
 use crate::control::{LogState, Position};
 use crate::error::{Corruption, Error};
 use crate::format1;
 use crate::format2::{self, TailReader};
 use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
-use crate::read::positions::ConsumerName;
 use crate::store::Segments;
 use crate::tail_page::TAIL;
 

@@ -11,11 +11,10 @@ use host::{Clock, Watch};
 
 use super::consumer::ConsumerStatus;
 use super::follow::Follow;
-use super::positions::{self, ConsumerName};
 use super::read_only::{ReadOnlyLog, expect_in_place, open_dir};
-use super::record::Record;
 use super::scan::{Batches, Scan, ScanRev};
 use crate::bytes::micros_of;
+use crate::consumer_name::ConsumerName;
 use crate::control::{LogState, Position};
 use crate::error::Error;
 use crate::group_commit::Commit;
@@ -24,6 +23,8 @@ use crate::name_locks::NameLocks;
 use crate::options::Level;
 use crate::ownership;
 use crate::parameters::Parameters;
+use crate::positions;
+use crate::record::Record;
 use crate::store::Segments;
 use crate::timelines::Likeness;
 

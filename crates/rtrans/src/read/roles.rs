@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use host::{Disk, Kind, if_there};
 
-use super::positions::ConsumerName;
+use crate::consumer_name::ConsumerName;
 use crate::error::Error;
 
 const ROLES: &str = "transid.role";

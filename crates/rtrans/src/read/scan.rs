@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::reader::Reader;
-use super::record::{IntoRecords, RUN_BYTES, Record, RecordBatch, Selected};
 use crate::error::{Corruption, Error};
 use crate::ids::{TransId, TypeNo};
+use crate::record::{IntoRecords, RUN_BYTES, Record, RecordBatch, Selected};
 
 /// The size of the first read, for callers that want only a few records. Each further read is four times as
 /// large, up to [`RUN_BYTES`].

@@ -3,7 +3,7 @@
 use host::Clock;
 use host::sim::SimDisk;
 
-use crate::read::record::{RUN_BYTES, Selected};
+use crate::record::{RUN_BYTES, Selected};
 use crate::{Level, Log, Options, Parameters, Threads, TypeNo};
 
 const RECORDS: u64 = 40;

@@ -1,0 +1,72 @@
+//! `Audit`: collects the findings of a check, which each format makes of its own files.
+
+use std::collections::BTreeMap;
+
+use crate::consumer_name::ConsumerName;
+use crate::control::Position;
+use crate::error::{Corruption, Error};
+use crate::findings::{CheckProgress, Finding, FindingKind, Findings, Severity};
+use crate::ids::TransId;
+
+/// How many findings are listed. Even a log in which every file is damaged needs no longer list.
+const FINDINGS_MAX: usize = 10_000;
+
+/// Collects the results of a check, for both formats.
+pub(crate) struct Audit<'a> {
+    pub(crate) findings: Findings,
+    pub(crate) progress: CheckProgress,
+    /// The id after the last record, even if all records were trimmed.
+    pub(crate) next: u64,
+    /// The positions of consumers that are stored in the log itself.
+    pub(crate) positions: BTreeMap<ConsumerName, Position>,
+    watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>,
+}
+
+impl<'a> Audit<'a> {
+    pub(crate) fn new(watch: &'a mut dyn FnMut(CheckProgress) -> Result<(), Error>) -> Audit<'a> {
+        let (findings, progress) = (Findings::default(), CheckProgress::default());
+        Audit { findings, progress, next: 1, positions: BTreeMap::new(), watch }
+    }
+
+    /// Notes which records there are: those from `first` to before `next`.
+    pub(crate) fn set_bounds(&mut self, first: u64, next: u64) {
+        self.next = next;
+        let ids = TransId::new(first).zip(TransId::new(next.saturating_sub(1)));
+        self.findings.ids = ids.filter(|(first, last)| first <= last);
+    }
+
+    /// Adds a finding that is not damage to records.
+    pub(crate) fn note(&mut self, severity: Severity, kind: FindingKind, at: Corruption) {
+        self.push(Finding { severity, kind, at, gap: None });
+    }
+
+    /// Adds a finding about missing records, from `first` to before `upto`. Adjacent gaps become one finding.
+    pub(crate) fn note_gap(&mut self, at: Corruption, first: u64, upto: u64) {
+        let follows =
+            |last: &mut Finding| last.at.path == at.path && last.gap.is_some_and(|(_, after)| after == first);
+        let (at, first) = match self.findings.list.pop_if(follows) {
+            Some(last) => (last.at, last.gap.map_or(first, |(first, _)| first)),
+            None => (at, first),
+        };
+        let (at, gap) = (at.losing(first, upto.saturating_sub(1)), Some((first, upto)));
+        self.push(Finding { severity: Severity::Damage, kind: FindingKind::Records, at, gap });
+    }
+
+    /// Counts records that were read.
+    pub(crate) fn count_records(&mut self, records: u64, bytes: u64) -> Result<(), Error> {
+        self.findings.records = self.findings.records.saturating_add(records);
+        self.findings.bytes = self.findings.bytes.saturating_add(bytes);
+        self.progress.bytes_done = self.progress.bytes_done.saturating_add(bytes);
+        (self.watch)(self.progress)
+    }
+
+    pub(crate) fn note_metadata(&mut self, at: Corruption) {
+        self.note(Severity::Damage, FindingKind::Metadata, at);
+    }
+
+    fn push(&mut self, finding: Finding) {
+        if self.findings.list.len() < FINDINGS_MAX {
+            self.findings.list.push(finding);
+        }
+    }
+}
