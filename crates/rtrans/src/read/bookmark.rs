@@ -1,6 +1,7 @@
 //! `Bookmark`: the position of an open consumer, and every write of it. It is apart from the reading, so that a
 //! thread can do these writes for a future.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::beginnings;
@@ -21,6 +22,8 @@ pub(super) struct Bookmark {
     /// The last record that the consumer returned, and the timeline on which that record was read.
     pub(super) returned: (u64, u64),
     pub(super) position: Position,
+    /// Commits that ride in a round, oldest first, each with the position before it. Ended ones are removed.
+    pub(super) riding: VecDeque<(Queued, Position)>,
     /// Trims already wait for this consumer.
     pub(super) is_noted: bool,
     /// The record at which reading has to continue, if a write has changed that.
@@ -73,6 +76,7 @@ impl Bookmark {
             TransId::new(position.transid).filter(|id| id.get() >= self.reader.segments.bounds().1);
         let controls = [Control::Position { name: self.name.clone(), position }];
         let queued = commit.put(Entry { controls: &controls, expect_id, ..Entry::default() })?;
+        self.riding.push_back((queued.clone(), self.position));
         self.position = position;
         Ok(queued)
     }
@@ -88,6 +92,7 @@ impl Bookmark {
             None => self.put(position)?,
         }
         self.position = position;
+        self.riding.clear();
         self.is_noted = true;
         Ok(())
     }
@@ -127,7 +132,8 @@ impl Bookmark {
     }
 
     /// Returns [`Error::Backwards`] for a record before the position. Records that were rolled back do not count.
-    fn expect_forward(&self, id: TransId) -> Result<(), Error> {
+    fn expect_forward(&mut self, id: TransId) -> Result<(), Error> {
+        self.forget_failed();
         if Some(id) >= self.id() {
             return Ok(());
         }
@@ -141,6 +147,17 @@ impl Bookmark {
             Some(position) if position > id => Err(Error::Backwards { id, position }),
             _ => Ok(()),
         }
+    }
+
+    /// Takes back the last commits if their round has failed, as it does on a full disk.
+    fn forget_failed(&mut self) {
+        let has_failed = |queued: &Queued| {
+            queued.round.outcome.get().is_some_and(|outcome| outcome.of(queued.needed).is_err())
+        };
+        while let Some((_, before)) = self.riding.pop_back_if(|(queued, _)| has_failed(queued)) {
+            self.position = Position { generation: self.position.generation, ..before };
+        }
+        while self.riding.pop_front_if(|(queued, _)| queued.round.outcome.get().is_some()).is_some() {}
     }
 
     /// Like [`Bookmark::position_at`], but returns [`Error::BeyondEnd`] if the record does not exist.

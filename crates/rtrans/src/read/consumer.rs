@@ -1,6 +1,7 @@
 //! `Consumer`: a named reader that remembers its position, as in the `transid/` directory of the original
 //! program.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,6 +107,7 @@ impl Reader {
                 name,
                 reader,
                 returned: (0, 0),
+                riding: VecDeque::new(),
                 position,
                 is_noted,
                 restart_at: None,

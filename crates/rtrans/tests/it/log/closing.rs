@@ -179,6 +179,19 @@ fn a_commit_does_not_move_a_consumer_back_unless_a_rollback_has() {
 }
 
 #[test]
+fn a_commit_that_found_no_room_does_not_stand_in_the_way_of_a_lower_one() {
+    let sim = SimDisk::new(6);
+    let log = open_with(&sim.disk(), &of_both_formats()[0]);
+    fill(&log, 9);
+    let mut consumer = log.consumer("c").unwrap();
+    sim.capacity(0);
+    assert!(matches!(consumer.commit_async(id(8)).unwrap().wait(), Err(Error::DiskFull(_))));
+    sim.capacity(1 << 20);
+    consumer.commit(id(3)).unwrap();
+    assert_eq!(log.consumers().unwrap()[0].position, Some(id(3)));
+}
+
+#[test]
 fn handles_are_shown_briefly_and_without_the_bytes_of_records() {
     let log = open(&SimDisk::new(5).disk());
     fill(&log, 50);

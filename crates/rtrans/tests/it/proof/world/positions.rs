@@ -1,6 +1,6 @@
 //! The calls that commit positions, either at once or with the next group commit.
 
-use rtrans::{Consumer, Error, TransId};
+use rtrans::{Consumer, Error, Ticket, TransId};
 
 use super::{NAMES, World};
 
@@ -16,7 +16,10 @@ impl World {
         self.consumer(name)?;
         self.oracle.maybe_positions.push((key, to.get()));
         let consumer = self.consumer(name)?;
-        if is_reset { consumer.reset(Some(to)) } else { consumer.commit(to) }?;
+        match if is_reset { consumer.reset(Some(to)) } else { consumer.commit(to) } {
+            Err(error) if self.may_refuse(key, &error) => return Ok(()),
+            done => done?,
+        }
         self.oracle.maybe_positions.retain(|(maybe, _)| *maybe != key);
         self.oracle.positions.insert(key, to.get());
         self.oracle.settle();
@@ -42,7 +45,10 @@ impl World {
         }
         self.consumer(name)?;
         self.oracle.maybe_positions.push((key, to.get()));
-        let ticket = self.consumer(name)?.commit_async(to)?;
+        let ticket = match self.consumer(name)?.commit_async(to) {
+            Err(error) if self.may_refuse(key, &error) => return Ok(()),
+            ticket => ticket?,
+        };
         self.commits.push((ticket, key, to.get()));
         Ok(())
     }
@@ -74,8 +80,16 @@ impl World {
 
     /// Returns true if a consumer has committed a later record, or is about to.
     fn is_backwards(&self, name: usize, to: TransId) -> bool {
-        let pending = self.commits.iter().rev().find(|(_, key, _)| *key == NAMES[name]).map(|(_, _, to)| *to);
+        let is_alive = |ticket: &Ticket| !ticket.is_done() || ticket.wait().is_ok();
+        let own =
+            self.commits.iter().rev().filter(|(_, key, later)| *key == NAMES[name] && *later > to.get());
+        let pending = own.filter(|(ticket, ..)| is_alive(ticket)).map(|(_, _, later)| *later).next();
         pending.or(self.oracle.positions.get(NAMES[name]).copied()) > Some(to.get())
+    }
+
+    /// Returns true if a commit was refused because of an earlier one whose result nobody has seen.
+    fn may_refuse(&self, key: &'static str, error: &Error) -> bool {
+        matches!(error, Error::Backwards { position, .. } if self.oracle.maybe_positions.contains(&(key, position.get())))
     }
 
     fn consumer(&mut self, name: usize) -> Result<&mut Consumer, Error> {
