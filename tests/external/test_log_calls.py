@@ -188,7 +188,8 @@ def test_a_start_that_gets_no_thread_to_help_it_reads_a_large_file_alone(binary,
     if len(os.sched_getaffinity(0)) < 2:
         pytest.skip("with one core there is no help at a start")
     log = LogProgram(binary, place / "log")
-    wanted = [b"%d " % number + b"x" * 20000 for number in range(500)]
+    # The first files are short, and these records fill much of the first long one.
+    wanted = [b"%d " % number + b"x" * 20000 for number in range(850)]
     log.append(wanted, "--create", "--durability", "os")
     # Killed before it could mark the log as closed.
     log.run("append", stdin=b"last\n", code=None, before=strace("write", "signal=KILL", 1))

@@ -180,7 +180,6 @@ impl RootLock {
     ) -> Result<RootLock, LockError> {
         let dir =
             openat(beneath, ".", ROOT_FLAGS, Mode::empty()).map_err(|errno| LockError::Io(errno.into()))?;
-        let dir = Flocked::new(dir);
         let mut lock = retry_for(BUSY_MAX, || {
             // The file is locked first, because it names its owner. It is released if the directory is busy,
             // because an owner whose file was deleted needs the new one.
@@ -200,7 +199,7 @@ impl RootLock {
         })?
         .ok_or(LockError::Held { pid: None })?;
         lock.sign();
-        let taken = RootLock::new(root, name, dir, lock);
+        let taken = RootLock::new(root, name, Flocked::new(dir), lock);
         taken.check().map_err(|lost| match lost {
             Lost::Taken { pid } => LockError::Held { pid },
             Lost::Moved => LockError::Io(io::ErrorKind::NotFound.into()),
@@ -359,7 +358,7 @@ fn open_lock_file(dir: &Flocked, name: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Returns true if no other process holds the directory.
-fn lock_dir(dir: &Flocked) -> bool {
+fn lock_dir(dir: &impl AsFd) -> bool {
     // NFS locks no directories, so the file must be enough.
     retry_on_intr(|| flock(dir, FlockOperation::NonBlockingLockExclusive)) != Err(Errno::WOULDBLOCK)
 }
