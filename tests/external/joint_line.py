@@ -67,10 +67,14 @@ class Line:
         end = len(self.appended)
         if end == 0:
             return []
-        run = self.loghold.run("read", "--plan", str(self.plan), "--log", str(self.place / "log"), f"0..{end}")
+        run = self.loghold.run("read", "--plan", str(self.plan), "--log", str(self.log.directory), f"0..{end}")
         lines = [json.loads(line) for line in run.stdout.splitlines()]
         assert [line["block"] for line in lines] == list(range(end)), "a hole or a repeat"
         return [line["text"].encode() for line in lines]
+
+    def state(self):
+        """Returns what a sealer of this log would do next."""
+        return self.loghold.run("seal", "--why", "--log", str(self.log.directory), "--plan", str(self.plan), "-o", "json").json()[0]["state"]
 
     def sealed(self):
         """Returns how many records the store alone has."""

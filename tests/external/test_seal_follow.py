@@ -103,7 +103,9 @@ def test_a_sealer_of_a_copy_that_comes_late_replaces_no_chunk_of_one_that_cuts_o
             line.append(2 * RECORDS_PER_CHUNK)
             copy.append(2 * RECORDS_PER_CHUNK)
             until(lambda: line.sealed() + RECORDS_PER_CHUNK > len(line.appended) - 3, "the line is sealed")
-            assert line.read() == line.appended
+            # The two logs were written separately, so only the one that was sealed is read with the store.
+            sealed = [one for one in (line, copy) if one.state() != "halted"]
+            assert [one.read() for one in sealed] == [line.appended]
     codes = [one.kill(signal.SIGINT) for one in (late, first)]
     assert 130 in codes, (late.errors, first.errors)
     told = sorted((c["first_block"], c["last_block"]) for one in (late, first) for c in of_chunks(one))

@@ -1,6 +1,8 @@
 //! `continue_store`: lets a new, restored or rolled back log continue a store, and keeps the records of both.
 
-use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, open_consumer, register};
+use chunk_store::{
+    Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, compare_log, open_consumer, register,
+};
 use rtrans::{Reader, TransId};
 
 use crate::plan::Plan;
@@ -8,6 +10,10 @@ use crate::resume_point::expect_dataset;
 
 /// How often a sealer of the old log may add a chunk in the meantime.
 const RACES_MAX: usize = 8;
+
+/// Why a store may be unable to prove where the records of a log begin.
+const UNKNOWN: &str = "an earlier version sealed it, or the log keeps no timelines";
+const ALIKE: &str = "the log was written separately, and yet it has the last sealed record under the same id";
 
 /// What a person has decided beyond the continuation itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,7 +86,11 @@ pub fn continue_store(
         }
         let head = chain.head();
         let from = how.from.filter(|_| !is_changed);
-        let unsealed = first_unsealed(joined.or_else(|| origin.first_unsealed(log)), from, log)?;
+        let proved = match (joined, head) {
+            (None, Some(head)) if looks_alike(head, log)? => Err(ALIKE),
+            _ => joined.or_else(|| origin.first_unsealed(log)).ok_or(UNKNOWN),
+        };
+        let unsealed = first_unsealed(proved, from, log)?;
         let next = unsealed.max(log.first_id());
         if next > unsealed {
             if !how.accepts_loss {
@@ -107,22 +117,32 @@ pub fn continue_store(
     Err(Error::Store { what, is_transient: true })
 }
 
+/// Returns true if another log has the last sealed record under the same id. Producers may have written the same
+/// records to both.
+fn looks_alike(head: &Manifest, log: &Reader) -> Result<bool, Error> {
+    match compare_log(head, log) {
+        Ok(()) => Ok(head.last_transid >= log.first_id().get()),
+        Err(Error::Halted(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 /// Returns the first unsealed record: the one that the store proves, or else the one that a person names.
-fn first_unsealed(proved: Option<TransId>, named: Option<TransId>, log: &Reader) -> Result<TransId, Error> {
+fn first_unsealed(
+    proved: Result<TransId, &str>,
+    named: Option<TransId>,
+    log: &Reader,
+) -> Result<TransId, Error> {
     let wrong = |what: String| Err(Error::plan("from", what));
     match (proved, named) {
-        (Some(proved), Some(named)) if proved != named => {
+        (Ok(proved), Some(named)) if proved != named => {
             wrong(format!("the first record of the log that is not sealed is {proved}, and not {named}"))
         }
         (_, Some(named)) if named > log.next_id() => {
             wrong(format!("the next record of the log is {}, and not {named}", log.next_id()))
         }
-        (Some(first), _) | (None, Some(first)) => Ok(first),
-        (None, None) => wrong(
-            "the store does not say which records of this log it has, because an earlier version sealed it or the \
-             log keeps no timelines"
-                .to_owned(),
-        ),
+        (Ok(first), _) | (Err(_), Some(first)) => Ok(first),
+        (Err(why), None) => wrong(format!("the store does not say which records of this log it has: {why}")),
     }
 }
 

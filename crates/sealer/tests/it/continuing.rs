@@ -104,8 +104,25 @@ fn the_empty_note_of_an_earlier_version_still_identifies_its_log() {
     let log = beside(&world, 2).log();
     append(&log, "x x x d y");
     assert!(is_refused(&world, &plan, &log));
-    go_on(&world, &plan, &log, 0, false).unwrap();
-    assert_eq!(table(&world, &plan, &log), "a b c d x x x d y");
+    let new = beside(&world, 3).log();
+    append(&new, "x y");
+    go_on(&world, &plan, &new, 0, false).unwrap();
+    assert_eq!(table(&world, &plan, &new), "a b c d x y");
+}
+
+#[test]
+fn a_person_says_whether_a_log_that_looks_alike_has_the_same_records() {
+    let plan = plan("[cut]\nrecords = 2");
+    for (from, expected) in [(5, "a b c d e"), (1, "a b c d a b c d e")] {
+        let (world, _old) = sealed(&plan);
+        let twin = beside(&world, 2).log();
+        append(&twin, "a b c d e");
+        assert!(
+            matches!(go_on(&world, &plan, &twin, 0, false), Err(Error::Plan { key, .. }) if key == "from")
+        );
+        go_on(&world, &plan, &twin, from, false).unwrap();
+        assert_eq!(table(&world, &plan, &twin), expected);
+    }
 }
 
 #[test]
