@@ -475,6 +475,12 @@ impl Opened {
         if let Some(behind) = appending.behind {
             let (last, rollback) = behind.find(&self.reader)?;
             rollback.map_or(Ok(()), Err)?;
+            // 0 stands for a log that never had a record. The log itself also accepts it after a trim of all.
+            if let Some(found) = self.reader.first_id().previous().filter(|_| last.is_none()) {
+                return Err(
+                    Error::Conflict { expected: None, found: self.reader.last().or(Some(found)) }.into()
+                );
+            }
             batch = batch.expect_last(last);
         }
         if let Some(key) = &appending.key {
