@@ -171,3 +171,23 @@ def test_a_ruined_store_is_named_by_a_check_and_mended_by_a_repair(joint: Joint)
     assert joint.run("store", "repair", joint.store, "-o", "json").json()["set_aside"]
     assert len(joint.run("read", f"file://{joint.store}", "0..", "-o", "json").json()) == 30
     assert joint.run("store", "repair", joint.store, "-o", "json").json()["set_aside"] is None
+
+
+def test_a_hold_equals_a_store_that_was_restored_from_a_backup(joint: Joint) -> None:
+    joint.seal(range(30))
+    shutil.copytree(joint.store, joint.place / "backup")
+    joint.run("store", "compact", "--plan", joint.plan)
+    joint.run("apply", "--from", joint.store)
+    shutil.rmtree(joint.store)
+    (joint.place / "backup").rename(joint.store)
+    assert "is removed" in joint.run("apply", "--from", joint.store).stderr
+    files = joint.run("files", "d", "--table", "t").stdout.splitlines()
+    assert [pyarrow.parquet.read_metadata(file).num_rows for file in files] == [10, 10, 10]
+
+
+def test_every_reader_of_a_store_names_a_newest_manifest_that_is_missing(joint: Joint) -> None:
+    joint.seal(range(30))
+    last = joint.store / f"manifests/{3:020}.json"
+    last.unlink()
+    for words in (["store", "iceberg", joint.store], ["apply", "--from", joint.store], ["read", f"file://{joint.store}", "0.."]):
+        assert last.name in joint.run(*words, code=5).stderr

@@ -43,7 +43,8 @@ def test_a_switch_that_is_false_is_off(log: ServedLog) -> None:
 def test_a_switch_is_on_by_its_name_alone_or_when_it_is_true(log: ServedLog) -> None:
     log.run("commit", "reader", 0)
     operator = log.serve()
-    for first, on in enumerate(["force", "force=", "force=true", "force=True", "force=1"], 2):
+    operator.ask("/v1/log/trim?before=9&force=", 400, "POST")
+    for first, on in enumerate(["force", "force=yes", "force=true", "force=True", "force=1"], 2):
         assert operator.ask(f"/v1/log/trim?before={first}&{on}", method="POST")["first"] == first
 
 

@@ -126,6 +126,7 @@ impl ManifestChain {
     /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset.
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
     /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
+    /// 5. The manifest before it is still in the store. No reader would get past a hole.
     ///
     /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
     ///
@@ -146,6 +147,12 @@ impl ManifestChain {
             return Ok(stored == manifest);
         }
         self.replaced(manifest).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
+        if let Some(last) = self.last()
+            && self.store.manifest(last.sequence)?.as_ref() != Some(last)
+        {
+            let what = "it was there before, and is missing or different now";
+            return Err(Error::damaged(manifest_name(last.sequence), what));
+        }
         let put = self.store.place().put_new(&name, bytes.into());
         // A response may have been lost, or another writer was first: the stored manifest decides.
         match (self.read_next()?, put) {

@@ -31,6 +31,9 @@ pub(crate) struct Note {
     pub(crate) sequence: u64,
     /// A timeline that the log has, and on which it had all records before `next`. 0 identifies no log.
     pub(crate) timeline: u64,
+    /// The id and the digest of a record that identifies the log instead, in a continuation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) witness: Option<(u64, String)>,
 }
 
 impl Note {
@@ -58,6 +61,7 @@ impl Note {
             next: last.next().get(),
             sequence: chunk.sequence,
             timeline,
+            witness: None,
         })
     }
 

@@ -9,7 +9,7 @@ use crate::error::{Error, Halt};
 use crate::history::{History, Timelines};
 use crate::manifest::{Manifest, manifest_name};
 use crate::note::{Note, TIMELINES};
-use crate::same_log::has_last_record;
+use crate::same_log::{has_last_record, has_record, record_digest};
 use crate::store::Store;
 
 /// How often the store is read again because a sealer has added a chunk in the meantime.
@@ -80,6 +80,18 @@ impl Origin {
     pub fn expect_whole(&self) -> Result<(), Error> {
         let what = "it is missing: a note in timelines/ shows that the store had more chunks";
         self.missing.map_or(Ok(()), |sequence| Err(Error::damaged(manifest_name(sequence), what)))
+    }
+
+    /// Like [`Origin::expect_whole`], for a program that reads a store without a log. The chain may grow by this.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`], and a failure of the store that may pass.
+    pub fn expect_all_manifests(chain: &mut ManifestChain) -> Result<(), Error> {
+        match Origin::of(chain) {
+            // Credentials for readers need not cover the notes.
+            Err(Error::Store { is_transient: false, .. }) => Ok(()),
+            origin => origin?.expect_whole(),
+        }
     }
 
     /// Removes the notes that show the loss of manifests, after a person has accepted it.
@@ -171,6 +183,7 @@ impl Origin {
             next: last.id.next().get(),
             sequence: chunk.sequence,
             timeline: last.timeline(),
+            witness: None,
         };
         match note.write(store, chunk) {
             Ok(name) => origin.notes.push((name, note)),
@@ -193,7 +206,8 @@ impl Origin {
     /// write of the note is the commit point. It counts only as long as `head` is the last chunk.
     ///
     /// # Errors
-    /// [`Error::Store`].
+    /// [`Error::Plan`] for an empty log of format 1, by which no log can be recognized; errors of the store and
+    /// the log.
     pub fn continue_with(
         &self,
         store: &Store,
@@ -201,6 +215,8 @@ impl Origin {
         log: &Reader,
         next: TransId,
     ) -> Result<(), Error> {
+        let timeline = log.place(next).timeline();
+        let witness = if timeline == 0 { witness(log, next)? } else { None };
         let note = Note {
             chunk: head.chunk.clone(),
             follows_note: false,
@@ -208,7 +224,8 @@ impl Origin {
             is_continuation: true,
             next: next.get(),
             sequence: head.sequence,
-            timeline: log.place(next).timeline(),
+            timeline,
+            witness,
         };
         note.write(store, head).map(drop)
     }
@@ -248,10 +265,25 @@ fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
         Some(last) if !note.is_continuation => has_last_record(head, log, last),
         // A copy of the log may have the timeline too, and more of the sealed records or fewer.
         _ => {
+            if let Some((id, digest)) = &note.witness
+                && !has_record(log, TransId::new(*id).unwrap_or(TransId::FIRST), digest)?
+            {
+                return Ok(false);
+            }
             let next = log.next_id();
             let sealed_before = note.history.sealed_before(Timelines { starts: &log.timelines(), next });
             Ok((sealed_before..=next).contains(&note.next()))
         }
+    }
+}
+
+/// Returns a record by which a log without timelines is recognized, with its digest.
+fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> {
+    match log.last().map(|last| log.read(last.min(next))).transpose()?.flatten() {
+        Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
+        // Its first record will begin a timeline, and the history keeps out the logs that were sealed before.
+        None if log.parameters().format_version > 1 => Ok(None),
+        None => Err(Error::plan("log", "a log of format 1 is recognized by its records: append one first")),
     }
 }
 

@@ -31,8 +31,17 @@ pub fn compare_log(chunk: &Manifest, log: &Reader) -> Result<(), Error> {
 /// Returns true if this record of a log equals the last record of a chunk, or was trimmed.
 pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, in_log: TransId) -> Result<bool, Error> {
     let in_store = TransId::new(chunk.last_transid).unwrap_or(TransId::FIRST);
+    has_digest(log, in_log, in_store, &chunk.last_record)
+}
+
+/// Returns true if this record of a log has the digest, or was trimmed.
+pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool, Error> {
+    has_digest(log, id, id, digest)
+}
+
+fn has_digest(log: &Reader, in_log: TransId, in_digest: TransId, digest: &str) -> Result<bool, Error> {
     match log.read(in_log) {
-        Ok(Some(record)) => Ok(record_digest(in_store, record.type_no, &record.bytes) == chunk.last_record),
+        Ok(Some(record)) => Ok(record_digest(in_digest, record.type_no, &record.bytes) == digest),
         Ok(None) => Ok(false),
         Err(rtrans::Error::Trimmed { .. }) => Ok(true),
         Err(error) => Err(error.into()),

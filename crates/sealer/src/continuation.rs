@@ -1,19 +1,19 @@
 //! `continue_store`: lets a new, restored or rolled back log continue a store, and keeps the records of both.
 
 use chunk_store::{
-    Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, compare_log, open_consumer, register,
+    Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest, register,
 };
 use rtrans::{Reader, TransId};
 
-use crate::plan::Plan;
-use crate::resume_point::expect_dataset;
+use crate::plan::{Late, Numbering, Plan};
+use crate::resume_point::{expect_dataset, next_named};
 
 /// How often a sealer of the old log may add a chunk in the meantime.
 const RACES_MAX: usize = 8;
 
 /// Why a store may be unable to prove where the records of a log begin.
-const UNKNOWN: &str = "an earlier version sealed it, or the log keeps no timelines";
-const ALIKE: &str = "the log was written separately, and yet it has the last sealed record under the same id";
+const UNKNOWN: &str =
+    "an earlier version sealed it, its notes in timelines/ are gone, or the log keeps no timelines";
 
 /// What a person has decided beyond the continuation itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,8 @@ const ALIKE: &str = "the log was written separately, and yet it has the last sea
 pub struct Continuation {
     /// The first record of the log that is not in the store. It is only needed where the store cannot prove it.
     pub from: Option<TransId>,
-    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing.
+    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing. It
+    /// also lets `from` overrule the store.
     pub accepts_loss: bool,
 }
 
@@ -39,6 +40,8 @@ pub struct Continued {
     pub unsealed: u64,
     /// The first and the last of the records that were trimmed before they were sealed.
     pub lost: Option<(TransId, TransId)>,
+    /// The first record of the log that the plan will reject, because its block is sealed already.
+    pub first_late: Option<TransId>,
 }
 
 /// Lets a log continue a store whose records it does not have, or not all of them. The sealed records stay. The
@@ -66,7 +69,7 @@ pub fn continue_store(
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     register(log, &plan.consumer, Role::Sealer)?;
-    let (mut is_changed, mut lost) = (false, None);
+    let (mut is_changed, mut is_noted, mut lost) = (false, false, None);
     for _ in 0..RACES_MAX {
         // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
         let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
@@ -85,18 +88,36 @@ pub fn continue_store(
             is_changed = true;
         }
         let head = chain.head();
-        let from = how.from.filter(|_| !is_changed);
-        let proved = match (joined, head) {
-            (None, Some(head)) if looks_alike(head, log)? => Err(ALIKE),
-            _ => joined.or_else(|| origin.first_unsealed(log)).ok_or(UNKNOWN),
+        let from = how.from.filter(|_| !is_noted);
+        let proved = match (joined.or_else(|| origin.first_unsealed(log)), head) {
+            (Some(TransId::FIRST), Some(head)) if joined.is_none() => match copy_of_last(head, log)? {
+                Some(id) => Err(format!(
+                    "the log was written separately, but its record {id} equals the last sealed one"
+                )),
+                None => Ok(TransId::FIRST),
+            },
+            (proved, _) => proved.ok_or_else(|| UNKNOWN.to_owned()),
         };
-        let unsealed = first_unsealed(proved, from, log)?;
+        let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
+        if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
+            let what =
+                format!("this log continues the store with record {joined} already, and that cannot go back");
+            return Err(Error::plan("from", what));
+        }
         let next = unsealed.max(log.first_id());
         if next > unsealed {
             if !how.accepts_loss {
                 return Err(Halt::TrimmedUnsealed { next: unsealed, first: next }.into());
             }
             lost = next.previous().map(|last| (unsealed, last));
+        }
+        let late = head.map(|head| first_late(plan, head, log, next)).transpose()?.flatten();
+        if let Some(((id, block), head)) = late.zip(head).filter(|_| plan.late == Late::Stop) {
+            let what = format!(
+                "record {id} of the log names block {block}, and blocks up to {} are sealed, so sealing would stop",
+                head.last_block
+            );
+            return Err(Error::plan("late", what));
         }
         let sealed = head.and(next.previous());
         if let Some(position) = position.filter(|position| Some(*position) > sealed) {
@@ -109,39 +130,65 @@ pub fn continue_store(
         match head.filter(|_| joined != Some(next)) {
             // The next round sees whether the note counts.
             Some(head) => origin.continue_with(store, head, log, next)?,
-            None => return Ok(Continued { is_changed, lost, ..continued(head, log, next) }),
+            None => {
+                return Ok(Continued {
+                    is_changed,
+                    lost,
+                    first_late: late.map(|(id, _)| id),
+                    ..continued(head, log, next)
+                });
+            }
         }
-        is_changed = true;
+        (is_changed, is_noted) = (true, true);
     }
     let what = "a sealer of another log still adds chunks to the store: stop it first".to_owned();
     Err(Error::Store { what, is_transient: true })
 }
 
-/// Returns true if another log has the last sealed record under the same id. Producers may have written the same
-/// records to both.
-fn looks_alike(head: &Manifest, log: &Reader) -> Result<bool, Error> {
-    match compare_log(head, log) {
-        Ok(()) => Ok(head.last_transid >= log.first_id().get()),
-        Err(Error::Halted(_)) => Ok(false),
-        Err(error) => Err(error),
+/// Returns the first record of another log that equals the last sealed one. Producers may have written the same
+/// records to both logs, or an import may have given them new ids.
+fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
+    let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+    for batch in log.batches(..) {
+        let batch = batch?;
+        let mut records = batch.records();
+        if let Some(copy) =
+            records.find(|one| record_digest(sealed, one.type_no, one.bytes) == head.last_record)
+        {
+            return Ok(Some(copy.id));
+        }
     }
+    Ok(None)
+}
+
+/// Returns the first record from `next` on, if its block is sealed already.
+fn first_late(
+    plan: &Plan,
+    head: &Manifest,
+    log: &Reader,
+    next: TransId,
+) -> Result<Option<(TransId, u64)>, Error> {
+    if plan.numbering == Numbering::OnePerBlock {
+        return Ok(None);
+    }
+    Ok(next_named(plan, log, next.get()..log.next_id().get())?.filter(|(_, block)| *block <= head.last_block))
 }
 
 /// Returns the first unsealed record: the one that the store proves, or else the one that a person names.
 fn first_unsealed(
-    proved: Result<TransId, &str>,
-    named: Option<TransId>,
+    proved: Result<TransId, String>,
+    how: Continuation,
     log: &Reader,
 ) -> Result<TransId, Error> {
     let wrong = |what: String| Err(Error::plan("from", what));
-    match (proved, named) {
-        (Ok(proved), Some(named)) if proved != named => {
+    match (proved, how.from) {
+        (Ok(proved), Some(named)) if proved != named && !how.accepts_loss => {
             wrong(format!("the first record of the log that is not sealed is {proved}, and not {named}"))
         }
         (_, Some(named)) if named > log.next_id() => {
             wrong(format!("the next record of the log is {}, and not {named}", log.next_id()))
         }
-        (Ok(first), _) | (Err(_), Some(first)) => Ok(first),
+        (_, Some(first)) | (Ok(first), None) => Ok(first),
         (Err(why), None) => wrong(format!("the store does not say which records of this log it has: {why}")),
     }
 }
@@ -153,5 +200,6 @@ fn continued(head: Option<&Manifest>, log: &Reader, next: TransId) -> Continued 
         first_in_store: head.map_or(next, |head| TransId::after(TransId::new(head.last_transid))),
         unsealed: log.next_id().get().saturating_sub(next.get()),
         lost: None,
+        first_late: None,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chunk_store::{Error, Manifest, ManifestChain, Store};
+use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 
 use crate::field_ids::{FieldIds, TableColumns};
 
@@ -52,6 +52,9 @@ impl SealedTables {
     /// [`Error::Store`], [`Error::Damaged`].
     pub fn look(&mut self) -> Result<Dataset, Error> {
         self.chain.refresh()?;
+        if self.field_ids.is_none() {
+            Origin::expect_all_manifests(&mut self.chain)?;
+        }
         self.dataset()
     }
 

@@ -246,7 +246,11 @@ impl Reading {
         if let Some(head) = sealed.and_then(|head| TransId::new(head.last_transid)) {
             self.next = self.next.max(head.next());
         }
-        let Some((plan, log)) = &self.head else { return Ok(false) };
+        let Some((plan, log)) = &self.head else {
+            let known = self.chain.next_sequence();
+            Origin::expect_all_manifests(&mut self.chain)?;
+            return Ok(self.chain.next_sequence() != known);
+        };
         if plan.numbering == Numbering::OnePerBlock {
             // The record of the first wanted block follows from its number.
             let wanted = self.wanted.start.saturating_sub(plan.first_block).saturating_add(1);

@@ -230,7 +230,11 @@ fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>,
 }
 
 /// Returns the first of these records that names its block, and the block.
-fn next_named(plan: &Plan, log: &Reader, ids: std::ops::Range<u64>) -> Result<Option<(TransId, u64)>, Error> {
+pub(crate) fn next_named(
+    plan: &Plan,
+    log: &Reader,
+    ids: std::ops::Range<u64>,
+) -> Result<Option<(TransId, u64)>, Error> {
     for id in ids.filter_map(TransId::new) {
         let Some(record) = log.read(id)? else { return Ok(None) };
         if let Some(block) = named_block(plan, &record) {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use chunk_store::{Manifest, ManifestChain, missing_dir};
+use chunk_store::{Manifest, ManifestChain, Origin, missing_dir};
 use data_manager::data_chunk::{BlockRange, ChunkId, hex_id};
 use data_manager::event::{Event, Watch};
 use data_manager::{ChunkRef, Hold};
@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::hot_copy::{HotCopy, held_upto};
 use crate::notice::{Lag, Listener, Notice, Overall};
 use crate::obstacles::Obstacles;
-use crate::sealed_chunk::{descriptor, id_of, replaced_by};
+use crate::sealed_chunk::{dataset, descriptor, id_of, replaced_by};
 use crate::soundness::{Lookout, look_in_task};
 
 /// How often a store is asked for new manifests. A chunk should be here a second after it was sealed.
@@ -70,6 +70,9 @@ pub struct Follower<'a> {
     /// Chunks of the hold that the store has replaced, each with a record of the chunk that replaced it. They are
     /// removed when the live chunk with that record is here.
     replaced: HashMap<ChunkId, u64>,
+    /// Chunks of the dataset that the hold had at the start, and that no manifest names: the store may have been
+    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here.
+    strangers: HashMap<ChunkId, BlockRange>,
     /// The last record of the manifests that were read.
     sealed: u64,
     /// The chunks that were removed because others replaced them.
@@ -82,6 +85,7 @@ pub struct Follower<'a> {
     /// When nothing was missing last, and when the store last answered.
     whole_at: Instant,
     answered_at: Instant,
+    has_answered: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -108,6 +112,7 @@ impl<'a> Follower<'a> {
             waiting: HashMap::new(),
             given_up: HashMap::new(),
             replaced: HashMap::new(),
+            strangers: HashMap::new(),
             sealed: 0,
             gone: Vec::new(),
             hot_copy,
@@ -115,6 +120,7 @@ impl<'a> Follower<'a> {
             lost: HashSet::new(),
             whole_at: now,
             answered_at: now,
+            has_answered: false,
         }
     }
 
@@ -170,6 +176,7 @@ impl<'a> Follower<'a> {
         self.read_on(listener).await?;
         self.see_who_arrived(listener)?;
         self.remove_replaced();
+        self.remove_strangers(listener);
         self.let_go(listener).await?;
         listener.lag(self.lag());
         Ok(self.waiting.keys().copied().collect())
@@ -243,16 +250,22 @@ impl<'a> Follower<'a> {
         let (chain, store) = (self.chain.take(), self.following.store.clone());
         // The manifests of lost chunks were read before, so all manifests are read again.
         let sequence = if self.lost.is_empty() { self.sequence } else { 0 };
+        let is_first = !self.has_answered;
         let asked = tokio::task::spawn_blocking(move || {
             let mut chain = chain.map_or_else(|| ManifestChain::open(&store), Ok)?;
-            let read = chain.next_after(sequence);
+            let checked = if is_first {
+                chain.refresh().and_then(|()| Origin::expect_all_manifests(&mut chain))
+            } else {
+                Ok(())
+            };
+            let read = checked.and_then(|()| chain.next_after(sequence));
             Ok::<_, chunk_store::Error>((chain, read))
         });
         let (chain, read) = asked.await.map_err(|error| unread(&error))??;
         self.chain = Some(chain);
         match read {
             Ok(manifests) => {
-                self.answered_at = Instant::now();
+                (self.answered_at, self.has_answered) = (Instant::now(), true);
                 let lost = std::mem::take(&mut self.lost);
                 let is_asked = |manifest: &Manifest| {
                     manifest.sequence > self.sequence
@@ -287,6 +300,11 @@ impl<'a> Follower<'a> {
 
     /// Has the hold fetch those of these chunks that are live, and notes the chunks that they replace.
     fn want(&mut self, manifests: Vec<Manifest>) -> Result<(), Error> {
+        if let Some(first) = manifests.first().filter(|_| self.sequence == 0) {
+            let dataset = dataset(&first.dataset)?;
+            let here = self.hold.statuses().into_iter().filter(|status| status.dataset_id == dataset);
+            self.strangers = here.map(|status| (status.id, status.block_range)).collect();
+        }
         for manifest in manifests {
             self.sequence = self.sequence.max(manifest.sequence);
             self.sealed = self.sealed.max(manifest.last_transid);
@@ -296,6 +314,7 @@ impl<'a> Follower<'a> {
                 self.note_replaced(old, manifest.first_transid);
             }
             let Some(id) = id_of(&manifest.chunk) else { continue };
+            self.strangers.remove(&id);
             let blocks = manifest.first_block..manifest.last_block.saturating_add(1);
             let wanted = &self.following.blocks;
             let is_live = self.chain.as_ref().is_some_and(|chain| chain.is_live(&manifest));
@@ -335,6 +354,24 @@ impl<'a> Follower<'a> {
             !needed.contains(id) || live.is_some_and(is_ready)
         };
         for (id, _) in self.replaced.extract_if(is_needless) {
+            hold.delete_chunk(id);
+            if !self.following.is_endless {
+                self.gone.push(id);
+            }
+        }
+    }
+
+    /// Removes the chunks that no manifest names, where they would show blocks a second time.
+    fn remove_strangers(&mut self, listener: &mut impl Listener) {
+        let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
+        let is_in_the_way = |_: &ChunkId, blocks: &mut BlockRange| {
+            let from = |block: u64| chain.live_from(0, block).filter(|live| live.first_block < blocks.end);
+            let mut live = std::iter::successors(from(blocks.start), |live| from(live.last_block + 1));
+            live.any(|live| id_of(&live.chunk).is_some_and(|id| hold.get_chunk(id).is_some()))
+        };
+        for (id, _) in self.strangers.extract_if(is_in_the_way) {
+            let what = format!("chunk {} is removed: the store has other chunks for its blocks", hex_id(&id));
+            listener.notice(Notice::Note(what));
             hold.delete_chunk(id);
             if !self.following.is_endless {
                 self.gone.push(id);

@@ -20,7 +20,7 @@ pub(crate) fn descriptor(store: &str, manifest: &Manifest) -> Result<DataChunk, 
 
 /// Returns the id of a store's dataset. The sealed name is taken literally, unlike a typed one, which may
 /// have spaces around it.
-fn dataset(name: &str) -> Result<DatasetId, Error> {
+pub(crate) fn dataset(name: &str) -> Result<DatasetId, Error> {
     match parse_hex_id(name) {
         Some(id) => Ok(id),
         None if name.starts_with("0x") => {

@@ -4,6 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 
+/// The name of a relay as a consumer, unless it is given another.
+pub(crate) const RELAY: &str = "relay";
+
 pub(super) const HELP: &str = "\
 `relay` sends each new record to a stream, and `replica` copies the stream into a log on another machine, with the same ids. Appends wait \
 only for the local disk. The relay is a consumer of the log: `loghold log consumers` shows how far the servers are, and a trim keeps the records \
@@ -42,7 +45,7 @@ pub(crate) struct RelayArguments {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub(crate) replicas: u8,
     /// The name of the relay among the log's consumers
-    #[arg(long, value_name = "NAME", default_value = "relay")]
+    #[arg(long, value_name = "NAME", default_value = RELAY)]
     pub(crate) consumer: String,
 }
 

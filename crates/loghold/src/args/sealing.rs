@@ -47,6 +47,10 @@ Types of columns:
   timestamp_us, timestamp_ns       this unit; kept to the microsecond
   list(TYPE)                       a list of values of one type
 
+`dataset`, `store`, `numbering`, `finality` and one table are required. With
+retain = \"unsealed\" or finality = \"mark\" the sealer is the log's writer, so
+run it inside `loghold serve` if others append.
+
 A missing value and null fit each column that is not `required`. A record
 that fits no table goes to _rejected.parquet, with the reason.
 
@@ -193,7 +197,7 @@ pub(crate) struct ContinueArguments {
     /// The first record of the log that is not in the store; only needed if the command asks for it
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) from: Option<u64>,
-    /// Continue although records were trimmed before they were sealed, or the newest manifests are missing
+    /// Continue although records were trimmed unsealed, the newest manifests are missing, or the store disagrees with --from
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use chunk_store::{Role, open_consumer};
-use rtrans::{Log, TransId, TypeNo};
-use sealer::{Continuation, Continued, Error, Halt, Line, Plan, Reading, Step, continue_store};
+use host::sim::SimDisk;
+use rtrans::{Log, Options, Parameters, Threads, TransId, TypeNo};
+use sealer::{Continuation, Continued, Error, Halt, Late, Line, Plan, Reading, Step, continue_store};
 
 use crate::world::{World, plan, records};
 
@@ -179,4 +180,38 @@ fn only_records_that_a_relay_has_confirmed_are_sealed() {
     log.reader().remove_consumer("any-name").unwrap();
     log.consumer("any-name").unwrap().reset(None).unwrap();
     assert_eq!(world.sealer(&plan, &log).to_end().seal_all().unwrap().last().unwrap().last_transid, 6);
+}
+
+#[test]
+fn a_log_without_timelines_is_known_by_a_record() {
+    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    let parameters = Some(Parameters { format_version: 1, ..Parameters::default() });
+    let [old, new] = [1, 2].map(|seed| {
+        let options = Options { parameters, threads: Threads::None, ..Options::default() };
+        Log::open_on(&SimDisk::new(seed).disk(), &world.time.clock(), options).unwrap()
+    });
+    append(&old, "a b c");
+    world.sealer(&plan, &old).seal_all().unwrap();
+    assert!(go_on(&world, &plan, &new, 1, false).is_err(), "nothing tells it from other logs");
+    append(&new, "x");
+    go_on(&world, &plan, &new, 1, false).unwrap();
+    assert_eq!((table(&world, &plan, &new), table(&world, &plan, &old)), ("a b x".into(), "a b c".into()));
+    old.truncate_after(TransId::new(1)).unwrap();
+    append(&old, "z");
+    assert!(is_refused(&world, &plan, &old));
+}
+
+#[test]
+fn a_log_whose_blocks_are_sealed_already_does_not_continue_in_silence() {
+    let stops = plan("numbering = { field = 'n' }");
+    let world = World::new(1);
+    let (old, new) = (world.log(), beside(&world, 2).log());
+    append(&old, r#"{"n":1} {"n":2} {"n":3}"#);
+    world.sealer(&stops, &old).to_end().seal_all().unwrap();
+    append(&new, r#"{"n":2,"again":true} {"n":4}"#);
+    assert!(matches!(go_on(&world, &stops, &new, 0, false), Err(Error::Plan { key, .. }) if key == "late"));
+    let rejects = Plan { late: Late::Reject, ..stops.clone() };
+    assert_eq!(go_on(&world, &rejects, &new, 0, false).unwrap().first_late, TransId::new(1));
+    go_on(&world, &stops, &new, 2, true).unwrap();
+    assert_eq!(world.sealer(&stops, &new).to_end().seal_all().unwrap()[0].first_block, 4);
 }

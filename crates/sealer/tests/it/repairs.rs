@@ -192,3 +192,16 @@ fn a_compaction_catches_up_with_a_busy_sealer_or_says_that_it_gave_up() {
     assert!(compacted.unwrap_err().to_string().contains("was given up"));
     assert_eq!(races, 64);
 }
+
+#[test]
+fn a_sealer_that_runs_writes_nothing_after_a_manifest_that_is_gone() {
+    let plan = plan("retain = 'unsealed'\n[cut]\nrecords = 2");
+    let (world, log) = sealed(&plan, 2);
+    let mut sealer = world.sealer(&plan, &log);
+    sealer.step().unwrap();
+    world.memory.remove(&manifest(2)).unwrap();
+    append(&log, 2);
+    assert_eq!(damaged(sealer.step()), manifest(2));
+    assert!(!world.memory.names().contains(&manifest(3)));
+    assert_eq!(log.first_id().get(), 5, "the log keeps the new records");
+}

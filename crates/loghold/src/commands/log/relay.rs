@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use rtrans::{Create, Log, Options};
+use chunk_store::{Role, open_consumer};
+use rtrans::{Create, Log, Options, TransId};
 
-use crate::args::relay::{RelayArguments, StreamArguments};
+use crate::args::relay::{RELAY, RelayArguments, StreamArguments};
 use crate::commands::log::{Context, RECORD_BYTES_MAX, of_consumer};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
@@ -38,6 +39,9 @@ pub(super) fn take_over(context: &Context, stream: &StreamArguments, settings: &
     let mut replica = open_replica(context.dir()?, Create::Never, stream, settings)?;
     until_stopped(async move {
         let (first, name) = (replica.take_over().await? + 1, &stream.stream);
+        // The log keeps its records for the relay, and sealers wait for it, before it has started.
+        let confirmed = TransId::new(first - 1);
+        open_consumer(replica.log.reader(), RELAY, Role::Relay)?.reset(confirmed)?;
         let advice = "append to it, and keep `loghold log relay` running";
         context.notes.say(&format!("this log has the stream {name} from record {first} on: {advice}"));
         Ok(())

@@ -152,7 +152,11 @@ impl From<Error> for Failure {
             Error::Log(rtrans::Error::DiskFull(_)) => (Exit::DiskFull, ""),
             Error::Halted(Halt::StoreBehind { sealed: None, .. }) => (
                 Exit::Error,
-                "to seal this log again, or into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+                "if the store had chunks, put it back from a backup. To seal this log into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+            ),
+            Error::Halted(Halt::StoreBehind { .. }) => (
+                Exit::Error,
+                "put the missing manifests back, or let `loghold store continue --force` seal their records again",
             ),
             Error::Halted(Halt::LogDiffers { .. }) => (
                 Exit::Error,

@@ -138,8 +138,13 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outc
     let mut how = Continuation::default();
     (how.from, how.accepts_loss) = (arguments.from.and_then(TransId::new), arguments.force);
     let store = store_to_read(&plan.store, settings)?;
-    let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, .. } =
+    let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, first_late, .. } =
         continue_store(&plan, &log, &store, how).map_err(not_continued)?;
+    if let Some(id) = first_late {
+        Notes::new(settings).say(&format!(
+            "record {id} names a block that is sealed already: it goes to _rejected.parquet, as do all records before the first new block"
+        ));
+    }
     let report = ContinueReport {
         changed: is_changed,
         first_in_log: first_in_log.get(),
@@ -166,11 +171,16 @@ fn not_continued(error: Error) -> Failure {
     match error {
         Error::Plan { key, what } if key == "from" => Failure::usage(what).hint(
             "--from names the first record of the log that is not in the store: 1 for a new log, or the record \
-             after the last one of a backup",
+             after the last one of a backup. With --force it overrules the store",
         ),
+        Error::Plan { key, what } if key == "late" => Failure::usage(what).hint(
+            "nothing was changed. If the store has these records, skip them with --from ID --force. Otherwise let \
+             the plan say late = \"reject\", which keeps them in _rejected.parquet",
+        ),
+        Error::Plan { key, what } if key == "log" => Failure::usage(what),
         Error::Damaged { .. } | Error::Halted(Halt::StoreBehind { .. }) => Failure::from(error).hint(
-            "put the missing manifests back, if you can. Otherwise --force continues after the last one that is \
-             there, and seals again what the log still has",
+            "put the missing manifests back, if you can. If only the newest ones are missing, --force continues after \
+             the last one that is there, and seals again what the log still has",
         ),
         other => other.into(),
     }

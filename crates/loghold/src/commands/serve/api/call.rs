@@ -68,6 +68,10 @@ impl Call {
         let known = [route.needed, route.optional].concat();
         // Invalid bytes would be replaced below, and the value would be another one.
         decoded(query)?;
+        // This is what `force=$FORCE` becomes if the variable is not set, and records would be lost by it.
+        if query.split('&').any(|pair| pair == "force=") {
+            return Err(Problem::invalid("force has an empty value: it is true or false"));
+        }
         let parameters: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         if let Some((name, _)) = parameters.iter().find(|(name, _)| !known.contains(&name.as_str())) {
             let meant = nearest(name, &known).map(|meant| format!(": did you mean {meant}?"));
