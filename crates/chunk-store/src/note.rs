@@ -21,7 +21,8 @@ pub(crate) struct Note {
     /// The id of the chunk; empty if an earlier version wrote the note.
     pub(crate) chunk: String,
     /// Whether the chunk before had a note. That one is only removed after this chunk's manifest was written.
-    pub(crate) follows_note: bool,
+    #[serde(rename = "follows_note")]
+    pub(crate) follows_another: bool,
     pub(crate) history: History,
     /// Whether a person has asked for this log to continue the store. Otherwise the chunk was made of it.
     pub(crate) is_continuation: bool,
@@ -55,7 +56,7 @@ impl Note {
         let last = TransId::new(chunk.last_transid)?;
         Some(Note {
             chunk: String::new(),
-            follows_note: false,
+            follows_another: false,
             history: History::of_last(Place::new(last, timeline)),
             is_continuation: false,
             next: last.next().get(),

@@ -177,7 +177,7 @@ impl Origin {
         let timelines = Timelines { starts: &log.timelines(), next: last.id.next() };
         let note = Note {
             chunk: chunk.chunk.clone(),
-            follows_note: !self.notes.is_empty(),
+            follows_another: !self.notes.is_empty(),
             history: self.history().with(timelines, has_same_ids),
             is_continuation: false,
             next: last.id.next().get(),
@@ -219,7 +219,7 @@ impl Origin {
         let witness = if timeline == 0 { witness(log, next)? } else { None };
         let note = Note {
             chunk: head.chunk.clone(),
-            follows_note: false,
+            follows_another: false,
             history: self.history().with(Timelines { starts: &log.timelines(), next }, false),
             is_continuation: true,
             next: next.get(),
@@ -291,7 +291,8 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
 fn missing_manifest(chain: &ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
     let next = chain.next_sequence();
     for name in names.iter().take(STRAYS_MAX) {
-        let was_written = |note: Note| note.sequence > next || (note.sequence == next && note.follows_note);
+        let was_written =
+            |note: Note| note.sequence > next || (note.sequence == next && note.follows_another);
         if Note::read_any(chain.store(), name)?.is_some_and(was_written) {
             // The note may be newer than the chain.
             return Ok(chain.store().manifest(next)?.is_none().then_some(next));

@@ -89,15 +89,7 @@ pub fn continue_store(
         }
         let head = chain.head();
         let from = how.from.filter(|_| !is_noted);
-        let proved = match (joined.or_else(|| origin.first_unsealed(log)), head) {
-            (Some(TransId::FIRST), Some(head)) if joined.is_none() => match copy_of_last(head, log)? {
-                Some(id) => Err(format!(
-                    "the log was written separately, but its record {id} equals the last sealed one"
-                )),
-                None => Ok(TransId::FIRST),
-            },
-            (proved, _) => proved.ok_or_else(|| UNKNOWN.to_owned()),
-        };
+        let proved = proof(&origin, joined, head, log)?;
         let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
         if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
             let what =
@@ -111,14 +103,7 @@ pub fn continue_store(
             }
             lost = next.previous().map(|last| (unsealed, last));
         }
-        let late = head.map(|head| first_late(plan, head, log, next)).transpose()?.flatten();
-        if let Some(((id, block), head)) = late.zip(head).filter(|_| plan.late == Late::Stop) {
-            let what = format!(
-                "record {id} of the log names block {block}, and blocks up to {} are sealed, so sealing would stop",
-                head.last_block
-            );
-            return Err(Error::plan("late", what));
-        }
+        let first_late = first_late(plan, head, log, next)?;
         let sealed = head.and(next.previous());
         if let Some(position) = position.filter(|position| Some(*position) > sealed) {
             if joined.is_some() && !how.accepts_loss {
@@ -131,18 +116,31 @@ pub fn continue_store(
             // The next round sees whether the note counts.
             Some(head) => origin.continue_with(store, head, log, next)?,
             None => {
-                return Ok(Continued {
-                    is_changed,
-                    lost,
-                    first_late: late.map(|(id, _)| id),
-                    ..continued(head, log, next)
-                });
+                return Ok(Continued { is_changed, lost, first_late, ..continued(head, log, next) });
             }
         }
         (is_changed, is_noted) = (true, true);
     }
     let what = "a sealer of another log still adds chunks to the store: stop it first".to_owned();
     Err(Error::Store { what, is_transient: true })
+}
+
+/// Returns the first record of the log that the store does not have, or why the store cannot prove which it is.
+fn proof(
+    origin: &Origin,
+    joined: Option<TransId>,
+    head: Option<&Manifest>,
+    log: &Reader,
+) -> Result<Result<TransId, String>, Error> {
+    let first = joined.or_else(|| origin.first_unsealed(log));
+    if let (None, Some(TransId::FIRST), Some(head)) = (joined, first, head)
+        && let Some(id) = copy_of_last(head, log)?
+    {
+        return Ok(Err(format!(
+            "the log was written separately, but its record {id} equals the last sealed one"
+        )));
+    }
+    Ok(first.ok_or_else(|| UNKNOWN.to_owned()))
 }
 
 /// Returns the first record of another log that equals the last sealed one. Producers may have written the same
@@ -161,17 +159,23 @@ fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error>
     Ok(None)
 }
 
-/// Returns the first record from `next` on, if its block is sealed already.
+/// Returns the first record from `next` on, if its block is sealed already and the plan rejects it for that.
 fn first_late(
     plan: &Plan,
-    head: &Manifest,
+    head: Option<&Manifest>,
     log: &Reader,
     next: TransId,
-) -> Result<Option<(TransId, u64)>, Error> {
-    if plan.numbering == Numbering::OnePerBlock {
-        return Ok(None);
+) -> Result<Option<TransId>, Error> {
+    let Some(head) = head.filter(|_| plan.numbering != Numbering::OnePerBlock) else { return Ok(None) };
+    let (first, sealed) = (next_named(plan, log, next.get()..log.next_id().get())?, head.last_block);
+    match first.filter(|(_, block)| *block <= sealed) {
+        Some((id, block)) if plan.late == Late::Stop => {
+            let what =
+                format!("record {id} of the log names block {block}, and blocks up to {sealed} are sealed");
+            Err(Error::plan("late", format!("{what}, so sealing would stop")))
+        }
+        late => Ok(late.map(|(id, _)| id)),
     }
-    Ok(next_named(plan, log, next.get()..log.next_id().get())?.filter(|(_, block)| *block <= head.last_block))
 }
 
 /// Returns the first unsealed record: the one that the store proves, or else the one that a person names.

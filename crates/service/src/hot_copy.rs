@@ -52,10 +52,10 @@ impl HotCopy {
             other => other.into(),
         })?;
         // A log that is behind the store is asked again in the next round.
-        let (Join::At(next), Some(head)) = (joined, chain.head()) else { return Ok(()) };
+        let (Join::At(next), Some(last_chunk)) = (joined, chain.head()) else { return Ok(()) };
         // A rollback sets the position back, which an open consumer only learns when it reads.
         let position = self.log.consumer_status(self.consumer.name())?.and_then(|status| status.position);
-        let not_held = head.last_transid.saturating_sub(held);
+        let not_held = last_chunk.last_transid.saturating_sub(held);
         let upto = TransId::new(next.get().saturating_sub(not_held).saturating_sub(1));
         if let Some(upto) = upto.filter(|upto| Some(*upto) > position) {
             match self.log.expect_kept(upto, began) {

@@ -185,7 +185,7 @@ fn only_records_that_a_relay_has_confirmed_are_sealed() {
 #[test]
 fn a_log_without_timelines_is_known_by_a_record() {
     let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
-    let parameters = Some(Parameters { format_version: 1, ..Parameters::default() });
+    let parameters = Some(Parameters::format_1());
     let [old, new] = [1, 2].map(|seed| {
         let options = Options { parameters, threads: Threads::None, ..Options::default() };
         Log::open_on(&SimDisk::new(seed).disk(), &world.time.clock(), options).unwrap()

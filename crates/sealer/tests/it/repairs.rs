@@ -79,7 +79,9 @@ fn missing_columns_are_never_written_anew() {
         append(&log, 2);
         world.sealer(&with_columns(&["a", "b"]), &log).seal_all().unwrap();
         let name = |number: &u64| format!("manifests/columns-{number}.json");
-        lost.iter().for_each(|number| world.memory.remove(&name(number)).unwrap());
+        for number in lost {
+            world.memory.remove(&name(number)).unwrap();
+        }
         let (names, first) = (world.memory.names(), name(&lost[0]));
         append(&log, 2);
         let (store, next) = (world.memory.store(), with_columns(&["a", "c"]));

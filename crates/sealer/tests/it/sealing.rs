@@ -377,10 +377,7 @@ fn why_says_how_far_sealing_is_and_what_stops_it_beside_a_sealer() {
 fn columns_that_a_program_builds_or_changes_are_sealed_as_it_says() {
     use sealer::{Column, ColumnKind, Columns, JsonPath, Line};
 
-    let mut plan = crate::world::plan_with(
-        "",
-        "[[table]]\nfile = 't.parquet'\ncolumns = [{ name = 'a', type = 'date' }]",
-    );
+    let mut plan = plan_with("", "[[table]]\nfile = 't.parquet'\ncolumns = [{ name = 'a', type = 'date' }]");
     let Columns::Typed(columns) = &mut plan.tables[0].columns else { panic!("the table is typed") };
     (columns[0].kind, columns[0].is_optional) = (ColumnKind::I64, false);
     columns.push(Column::new("b", ColumnKind::Bool, JsonPath::new("inner.b").unwrap()));

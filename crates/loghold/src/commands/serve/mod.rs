@@ -232,11 +232,7 @@ impl Round<'_> {
         let [for_engines, operators] = opened.listeners()?;
         let open = |listener| Engines::open(self, listener, hold, neighbours.as_ref());
         let engines = for_engines.as_ref().map(open).transpose()?;
-        let readers = self.readers()?;
-        // A part that fails here reports that itself, and holds back the trims of the offered log.
-        let _tried_again = readers.register(|_| true);
-        let offer = |dir| OfferedLog::offer(dir, &arguments.keep, readers);
-        let log = arguments.log.as_deref().map(offer).transpose()?;
+        let log = self.offer_log()?;
         let shells = arguments.log.as_deref().and_then(|dir| listen_to_shells(dir, &notes));
         let daemon = Daemon::new(hold, settings, log.as_ref().map(|log| Arc::downgrade(log) as _))?;
         let commands = Operations::listen(settings)?;
@@ -297,13 +293,17 @@ impl Round<'_> {
         }))
     }
 
-    /// Returns the parts that will read a log, also those that do not run while a disk is away.
-    fn readers(&self) -> Outcome<Readers> {
+    /// Makes all parts that will read a log its consumers, also those that do not run while a disk is away. Only
+    /// then the log is offered, which begins to trim it.
+    fn offer_log(&self) -> Outcome<Option<Arc<OfferedLog>>> {
         let arguments = &self.chosen.arguments;
         let log = arguments.log.clone().or_else(log_of_environment);
         let served = log.zip(arguments.plan.clone().map(Part::Plan));
         let jobs = JobList::new(self.chosen.config.jobs.clone(), &self.settings)?;
-        Ok(Readers::new(served.into_iter().chain(jobs.readers())))
+        let readers = Readers::new(served.into_iter().chain(jobs.readers()));
+        // A part that fails here reports that itself, and holds back the trims of the offered log.
+        let _tried_again = readers.register(|_| true);
+        arguments.log.as_deref().map(|dir| OfferedLog::offer(dir, &arguments.keep, readers)).transpose()
     }
 
     /// Returns the commands that run inside `serve`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use buckets::{Outage, Reader, Reason};
 use data_manager::data_source::{
-    BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, SourceError, SourceErrorKind, Validator,
+    BoxFuture, DataSource, FetchRequest, FetchResponse, Listed, Sent, SourceError, SourceErrorKind, Validator,
 };
 use futures_util::TryStreamExt;
 use host::locked;
@@ -51,19 +51,35 @@ impl WorkerSource {
         }
         !requests.insert(self.hasher.hash_one((request.url.as_str(), &request.range)))
     }
+
+    /// Returns the answer of another worker, if one has the file.
+    async fn of_neighbour(&self, request: &FetchRequest) -> Option<FetchResponse> {
+        if self.is_asked_again(request) {
+            return None;
+        }
+        let options =
+            GetOptions { range: request.range.clone().map(GetRange::Bounded), ..GetOptions::default() };
+        let (answer, address) = self.neighbours.near(request.url.as_str(), &options).await?;
+        Some(fetched(answer, address, request.validator.clone()))
+    }
 }
 
 impl DataSource for WorkerSource {
     fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, std::result::Result<FetchResponse, SourceError>> {
         Box::pin(async move {
-            let range = request.range.clone().map(GetRange::Bounded);
-            let options = GetOptions { range, ..GetOptions::default() };
-            if !self.is_asked_again(&request)
-                && let Some((answer, address)) = self.neighbours.near(request.url.as_str(), &options).await
-            {
-                return Ok(fetched(answer, address, request.validator));
+            match self.of_neighbour(&request).await {
+                Some(response) => Ok(response),
+                None => self.source.fetch(request).await,
             }
-            self.source.fetch(request).await
+        })
+    }
+
+    fn fetch_as_sent(&self, request: FetchRequest) -> BoxFuture<'_, std::result::Result<Sent, SourceError>> {
+        Box::pin(async move {
+            match self.of_neighbour(&request).await {
+                Some(response) => Ok(Sent::plain(response)),
+                None => self.source.fetch_as_sent(request).await,
+            }
         })
     }
 
