@@ -161,7 +161,10 @@ def test_a_ruined_store_is_named_by_a_check_and_mended_by_a_repair(joint: Joint)
     joint.seal(range(30))
     joint.run("store", "compact", "--plan", joint.plan)
     # The next manifest names the digest of the winner, which the loser of a race named too in earlier versions.
+    shutil.copytree(joint.store / "timelines", joint.place / "notes")
     joint.seal(range(30, 40))
+    shutil.rmtree(joint.store / "timelines")
+    (joint.place / "notes").rename(joint.store / "timelines")
     winner, last = (joint.store / f"manifests/{number:020}.json" for number in (4, 5))
     loser = json.loads(winner.read_text()) | {"sequence": 5, "previous": json.loads(last.read_text())["previous"]}
     last.write_text(json.dumps(loser, separators=(",", ":"), sort_keys=True) + "\n")

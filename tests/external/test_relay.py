@@ -352,7 +352,7 @@ def test_only_confirmed_records_are_sealed_so_that_sealing_continues_after_a_tak
     assert "has not confirmed 2 records" in hold.run("seal", "--end", "--plan", plan, "--log", place / "copy").stderr
     assert "relay" in log("copy", "trim", "--before", 13, code=1).stderr
     relay("copy")
-    is_sent("copy", 12)
+    until(lambda: log("copy", "consumers", "-o", "json").json()[0]["lag"] == 0, "the relay has sent all")
     hold.run("seal", "--end", "--plan", plan, "--log", place / "copy")
     sealed = hold.run("read", f"file://{place}/store", "0..", "-o", "raw").stdout
     assert sealed == numbered("record", 1, 10) + numbered("new", 11, 12)

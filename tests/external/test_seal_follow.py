@@ -112,7 +112,7 @@ def test_a_sealer_of_a_copy_that_comes_late_replaces_no_chunk_of_one_that_cuts_o
     ends = [last + 1 for _, last in told]
     assert [first for first, _ in told] == [0, *ends[:-1]], f"a chunk was replaced, or told twice: {told}"
     assert ends[-1] == line.sealed()
-    assert line.read() == line.appended
+    assert sealed[0].read() == line.appended
 
 
 def test_a_reader_that_follows_is_interrupted_with_all_that_it_read_in_one_document(line):
