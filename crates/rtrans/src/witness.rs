@@ -34,6 +34,8 @@ pub(crate) struct Witness {
     /// same inode and may have the same length, but lacks them.
     mark: Vec<u8>,
     mark_at: u64,
+    /// The first bytes of the file, if no record in it can be read without them.
+    head: Vec<u8>,
 }
 
 impl Witness {
@@ -44,6 +46,7 @@ impl Witness {
             path: path.to_owned(),
             mark: Vec::new(),
             mark_at: 0,
+            head: Vec::new(),
         })
     }
 
@@ -87,6 +90,11 @@ impl Witness {
         Ok(())
     }
 
+    /// Notes the first bytes of the file, which never change.
+    pub(crate) fn note_head(&mut self, head: &[u8]) {
+        self.head = head.to_vec();
+    }
+
     /// Notes that the writer itself cuts the file, to this length or a greater one.
     pub(crate) fn note_cut(&mut self, len: u64) {
         self.known.len = self.known.len.min(len);
@@ -99,7 +107,9 @@ impl Witness {
     pub(crate) fn expect_intact(&self, disk: &Disk, scrutiny: Scrutiny) -> Result<(), Error> {
         let is_intact = match scrutiny {
             Scrutiny::Length => self.file()?.len()? >= self.known.len,
-            Scrutiny::Whole => self.is_in_place(disk)? && self.has_mark()?,
+            Scrutiny::Whole => {
+                self.is_in_place(disk)? && self.has(&self.head, 0)? && self.has(&self.mark, self.mark_at)?
+            }
         };
         if is_intact { Ok(()) } else { Err(replaced(disk, &self.path)) }
     }
@@ -109,10 +119,10 @@ impl Witness {
         Ok(there.is_some_and(|there| there.inode == self.known.inode && there.len >= self.known.len))
     }
 
-    fn has_mark(&self) -> Result<bool, Error> {
-        let mut bytes = [0; MARK_BYTES];
-        let bytes = bytes.get_mut(..self.mark.len()).unwrap_or_default();
-        Ok(self.file()?.read_up_to_at(bytes, self.mark_at)? == bytes.len() && *bytes == *self.mark)
+    fn has(&self, expected: &[u8], offset: u64) -> Result<bool, Error> {
+        let mut bytes = vec![0; expected.len()];
+        Ok(expected.is_empty()
+            || (self.file()?.read_up_to_at(&mut bytes, offset)? == bytes.len() && bytes == expected))
     }
 }
 

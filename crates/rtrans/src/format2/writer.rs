@@ -15,7 +15,7 @@ use crate::format2::index_file::index_path;
 use crate::format2::pool::{BackgroundJob, FIRST_BYTES, SegmentPool};
 use crate::format2::recover::{self, Found};
 use crate::format2::segment::{Segment, data_path};
-use crate::format2::segment_head::SegmentHead;
+use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
 use crate::format2::segments::{SegmentSet, Slot, next_time};
 use crate::format2::walk::first_batch_at;
 use crate::frame::{BATCH_HEAD_BYTES, Outgoing};
@@ -180,7 +180,10 @@ fn reopen(disk: &Disk, found: &Found) -> Result<Option<Active>, Error> {
         }
     }
     file.sync()?;
+    let mut head = [0; SEGMENT_HEAD_BYTES];
+    file.read_exact_at(&mut head, 0)?;
     let mut witness = Witness::new(&segment.path, file)?;
+    witness.note_head(&head);
     witness.note_end(found.at.position)?;
     Ok(Some(Active { segment: Arc::clone(segment), witness, is_dirty: false }))
 }
@@ -483,6 +486,7 @@ impl Writer {
         let segment = Arc::new(Segment::open(&self.segments.disk, head, &self.segments.parameters)?);
         let mut witness = Witness::new(&segment.path, file)?;
         in_pieces(&bytes, 0, |piece, at| witness.file()?.write_all_at(piece, at)).map_err(Error::unclean)?;
+        witness.note_head(&head.encode());
         witness.note_write(&bytes, 0);
         segment.grow(|growing| growing.push(&batch, start, &[], &[]));
         // From here on nothing can fail, and the new file takes over.

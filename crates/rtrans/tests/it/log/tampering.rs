@@ -89,6 +89,21 @@ fn a_writer_whose_files_were_changed_acknowledges_nothing_more() {
 }
 
 #[test]
+fn a_writer_whose_file_has_lost_its_head_acknowledges_nothing_more() {
+    for is_reopened in [false, true] {
+        let (place, mut log) = with_backup(&Options::default());
+        if is_reopened {
+            drop(log);
+            log = Log::open(place.path().join("log"), Options::default()).unwrap();
+        }
+        let file = fs::OpenOptions::new().write(true).open(place.path().join("log").join(DATA)).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&file, b"scribble", 30).unwrap();
+        drop(file);
+        assert!(matches!(log.append(TypeNo(1), b"lost"), Err(Error::Replaced { .. })));
+    }
+}
+
+#[test]
 fn a_writer_of_format_1_whose_index_was_changed_acknowledges_nothing_more() {
     let changes: [fn(&Path); 2] = [
         |index| fs::write(index, b"").unwrap(),
