@@ -10,6 +10,7 @@ use crate::tools;
 mod allow_list;
 mod allowed;
 mod banned_words;
+mod circles;
 mod crate_edges;
 mod file_length;
 mod links;
@@ -88,6 +89,7 @@ fn check_tree(tree: &Tree) -> Vec<Finding> {
     let sources = RustSources::of(tree);
     let mut findings = Vec::new();
     findings.extend(file_length::check(&sources));
+    findings.extend(circles::check(&sources));
     findings.extend(lint_attributes::check(&sources));
     findings.extend(allow_list::check(&sources, allowed::ALLOWED));
     findings.extend(sleeps::check(&sources, allowed::SLEEPING_TESTS));
