@@ -1,11 +1,15 @@
-"""Tests what users build outside of this checkout: the program with `cargo install --git`, and a program of
-their own with a packaged crate."""
+"""Tests what users build outside of this checkout: the program with `cargo install --git`, and programs of their
+own, with the crates from a git URL and from their packages."""
 
+import json
 import os
 import pathlib
 import re
+import shutil
+import signal
 import subprocess
 import tarfile
+import tomllib
 
 import pytest
 
@@ -17,10 +21,16 @@ name = "outside"
 edition = "2024"
 
 [dependencies]
-rtrans = "0.1"
-
-[patch.crates-io]
+rtrans = {{ {source}, features = ["async"] }}
+data-manager = {{ {source}, default-features = false }}
+tokio = {{ version = "1", features = ["fs", "macros", "rt-multi-thread", "time"] }}
 """
+
+# What the examples print at their end, a file of theirs, and the first of its syncs that is made to fail.
+EXAMPLES = {
+    "rtrans/examples/outbox.rs": ("delivered 200 messages", "0/data.0", 2),
+    "data-manager/examples/worker.rs": ("holds 8 chunks", ".catalogue/journal.1", 1),
+}
 
 
 def cargo(target, directory, *arguments):
@@ -47,21 +57,75 @@ def test_the_program_that_git_installs_runs(target, place):
     assert "8. the hold is closed and opened again" in done.stdout, done
 
 
-def test_a_program_on_a_packed_crate_runs(target, place):
+def unpacked(place: pathlib.Path) -> dict[str, pathlib.Path]:
+    """Packages all crates that can be published, and returns the directories that they unpack to."""
     packed = place / "packed"
-    cargo(packed, ROOT, "package", "--quiet", "--allow-dirty", "--no-verify", "--package", "rtrans", "--package", "host")
-    manifest = MANIFEST
-    for name in ["rtrans", "host"]:
+    packages = json.loads(cargo(packed, ROOT, "metadata", "--no-deps", "--format-version", "1"))["packages"]
+    names = [package["name"] for package in packages if package["publish"] != []]
+    cargo(packed, ROOT, "package", "--quiet", "--allow-dirty", "--no-verify", *[word for name in names for word in ("--package", name)])
+    for name in names:
         with tarfile.open(packed / f"package/{name}-0.1.0.crate") as crate:
             # Python 3.11.3 and earlier have no filters.
-            crate.extractall(place, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
-        manifest += f'{name} = {{ path = "{place}/{name}-0.1.0" }}\n'
-    # The same profile, so that the dependencies are not built again.
+            crate.extractall(packed, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
+    return {name: packed / f"{name}-0.1.0" for name in names}
+
+
+def test_each_package_can_be_published(place: pathlib.Path) -> None:
+    packages = unpacked(place)
+    workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["dependencies"]
+    ours = {name for name, source in workspace.items() if "path" in source}
+    assert {name for name in packages if not name.startswith("loghold")} == {"rtrans", "data-manager", "sealer", "object-cache"}
+    for name, directory in packages.items():
+        manifest = tomllib.loads((directory / "Cargo.toml").read_text())
+        assert manifest["package"]["description"] and manifest["package"]["license"], name
+        for file in ("README.md", "LICENSE-MIT", "LICENSE-APACHE"):
+            assert len((directory / file).read_text()) > 100, (name, file)
+        for key, source in (manifest.get("dependencies", {}) | manifest.get("dev-dependencies", {})).items():
+            assert key not in ours or source.get("package", key) in packages, f"{name} depends on a stranger's {key}"
+
+
+@pytest.mark.parametrize("way", ["packages", "git"])
+def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target: pathlib.Path, place: pathlib.Path, way: str) -> None:
+    if way == "git":
+        if not (ROOT / ".git").exists():
+            pytest.skip("this is no clone")
+        manifest = MANIFEST.format(source=f'git = "{ROOT.as_uri()}"')
+    else:
+        needed = {"rtrans", "data-manager", "loghold-host", "loghold-connections", "loghold-buckets"}
+        patches = [f'{name} = {{ path = "{directory}" }}\n' for name, directory in unpacked(place).items() if name in needed]
+        manifest = MANIFEST.format(source='version = "0.1"') + "[patch.crates-io]\n" + "".join(patches)
+    # The same profile and versions, so that fewer dependencies are built again.
     manifest += "".join(re.findall(r"^\[profile\.dev.*?(?=^\[profile\.test|^#|\Z)", (ROOT / "Cargo.toml").read_text(), re.DOTALL | re.MULTILINE))
-    (place / "src").mkdir()
+    (place / "src/bin").mkdir(parents=True)
     (place / "Cargo.toml").write_text(manifest)
+    shutil.copy(ROOT / "Cargo.lock", place)
     [program] = [code for code in re.findall(r"^```rust,no_run\n(.*?)^```$", (ROOT / "README.md").read_text(), re.DOTALL | re.MULTILINE) if "rtrans::" in code]
-    (place / "src/main.rs").write_text(program.replace("Ok(())", 'println!("{}", log.consumers()?[0].lag); Ok(())'))
-    (place / "Cargo.lock").write_bytes((ROOT / "Cargo.lock").read_bytes())
-    assert cargo(target, place, "run", "--quiet") == "0\n"
-    assert cargo(target, place, "run", "--quiet") == "0\n", "it goes on where it was"
+    (place / "src/bin/readme.rs").write_text(program.replace("Ok(())", 'println!("{}", log.consumers()?[0].lag); Ok(())'))
+    for example in EXAMPLES:
+        shutil.copy(ROOT / "crates" / example, place / "src/bin")
+    cargo(target, place, "build", "--quiet", "--bins")
+
+    def run(*words: object) -> str:
+        done = subprocess.run([str(word) for word in words], cwd=place, capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    assert run(target / "debug/readme") == "0\n"
+    assert run(target / "debug/readme") == "0\n", "it goes on where it was"
+    for example, (result, file, first) in EXAMPLES.items():
+        name = pathlib.Path(example).stem
+        assert run(target / "debug" / name, place / name) == f"{result} after 0 restarts\n"
+        assert re.fullmatch(rf"{result} after [1-5] restarts\n", with_failing_syncs(target / "debug" / name, place / f"{name}-2", file, first))
+
+
+def with_failing_syncs(program: pathlib.Path, directory: pathlib.Path, file: str, first: int) -> str:
+    """Runs an example whose syncs of a file fail, until it says that it begins again. Returns what it prints."""
+    strace = ["strace", "-D", "-f", "-o", "/dev/null", "-P", directory / file, "-e", f"inject=fdatasync,fsync:error=EIO:when={first}+"]
+    with subprocess.Popen([*strace, program, directory], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as running:
+        assert any("is opened again" in line for line in running.stderr)
+        tracer = re.search(r"TracerPid:\s*(\d+)", pathlib.Path(f"/proc/{running.pid}/status").read_text())
+        assert int(tracer[1]) > 0
+        os.kill(int(tracer[1]), signal.SIGKILL)
+        printed, complaints = running.communicate(timeout=120)
+    assert running.returncode == 0, complaints
+    return printed
