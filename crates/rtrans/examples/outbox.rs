@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rtrans::{Error, Log, Options, Retention, TypeNo};
+use rtrans::{Batch, Error, Log, Options, Retention, TypeNo};
 use tokio::task::JoinSet;
 
 const PRODUCERS: u64 = 4;
@@ -51,7 +51,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn send(log: &Log, message: u64) -> Result<(), Error> {
-    log.append_async(TypeNo(1), format!("message {message}").as_bytes())?.await.map(drop)
+    let text = format!("message {message}");
+    log.enqueue(&Batch::new().push(TypeNo(1), text.as_bytes())).await?.await.map(drop)
 }
 
 /// Delivers messages until all are there. The receiver is a set, so it takes a message that comes twice for one.
@@ -62,7 +63,7 @@ async fn deliver(log: &Log, receiver: &mut BTreeSet<Vec<u8>>) -> Result<(), Erro
         let records = consumer.batch(100).await?;
         receiver.extend(records.iter().map(|record| record.bytes.clone()));
         if let Some(last) = records.last() {
-            consumer.commit_async(last.id)?.await?;
+            consumer.save(last.id).await?;
         }
     }
     // A record goes when it is older than this, and every consumer has seen it.

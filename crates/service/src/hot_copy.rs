@@ -60,7 +60,7 @@ impl HotCopy {
         if let Some(upto) = upto.filter(|upto| Some(*upto) > position) {
             match self.log.expect_kept(upto, began) {
                 Err(rtrans::Error::RolledBack { .. }) => return Ok(()),
-                kept => kept.and_then(|()| self.consumer.commit(upto))?,
+                kept => kept.and_then(|()| self.consumer.reset(Some(upto)))?,
             }
         }
         self.released = held;

@@ -486,7 +486,7 @@ impl Opened {
         if let Some(key) = &appending.key {
             batch = batch.key(append_key(key, appending));
         }
-        let appended = async { log.append_batch_async(&batch.level(appending.level))?.await }.await;
+        let appended = async { log.enqueue(&batch.level(appending.level)).await?.await }.await;
         self.is_full.store(matches!(appended, Err(Error::DiskFull(_))), Ordering::Relaxed);
         let appended = appended?;
         let first = appended.first.map(TransId::get);
