@@ -74,6 +74,17 @@ pub(super) fn judge(
     Ok(Accepted { sent: Sent { response, encoding }, lead_bytes })
 }
 
+/// Returns true if a response claims to be the whole object, and has exactly the length of the requested range.
+/// Some servers obey a range without saying so, and only a request without one shows which it is. A short range
+/// is mostly that of a whole small file, whose known size is checked anyway.
+pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
+    let asked = request.range.as_ref().map(|range| range.end.saturating_sub(range.start));
+    let declared = headers.get(CONTENT_LENGTH).and_then(|value| parse_digits(value.to_str().ok()?.trim()));
+    status == StatusCode::OK
+        && !headers.contains_key(CONTENT_RANGE)
+        && asked.is_some_and(|asked| asked >= PART_BYTES_MIN && declared == Some(asked))
+}
+
 /// Checks the version of a part, because only parts of the same version are ever joined.
 fn check_version(wanted: Option<&Validator>, found: Option<&Validator>) -> SourceResult<()> {
     match (wanted, found) {

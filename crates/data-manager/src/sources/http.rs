@@ -69,7 +69,12 @@ impl HttpSource {
     /// Sends a request, and checks the response. `url` becomes the one that the response comes from.
     async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
         let length = request.range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start));
-        let response = self.follow(length >= BULK_BYTES_MIN, url, conditions(request)?).await?;
+        let mut response = self.follow(length >= BULK_BYTES_MIN, url, conditions(request)?).await?;
+        if answer::may_be_part(request, response.status(), response.headers()) {
+            drop(response);
+            let whole = FetchRequest { range: None, ..request.clone() };
+            response = self.follow(length >= BULK_BYTES_MIN, url, conditions(&whole)?).await?;
+        }
         let accepted = answer::judge(request, response.status(), response.headers(), self.clock.wall())?;
         Ok((accepted, response))
     }

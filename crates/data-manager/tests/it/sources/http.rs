@@ -104,6 +104,15 @@ async fn a_server_that_ignores_the_range_gives_the_whole_object_from_its_start()
 }
 
 #[tokio::test]
+async fn a_range_that_is_obeyed_without_a_word_is_not_taken_for_the_whole_object() {
+    let length = |head: &str| if head.to_lowercase().contains("range: bytes") { 100_000 } else { 150_000 };
+    let server = Server::start(move |head| answer("200 OK", &[], &"x".repeat(length(head)))).await;
+    let request = FetchRequest { range: Some(0..100_000), ..whole(at(&server, "/a")) };
+    let response = fetch(request).await.expect("an answer");
+    assert_eq!((response.offset, response.total), (0, Some(150_000)));
+}
+
+#[tokio::test]
 async fn weak_and_malformed_versions_are_none() {
     for etag in ["ETag: W/\"v1\"", "ETag: v1", "ETag: \"a\"b\"", "X: y"] {
         let server = Server::start(move |_| answer("200 OK", &[etag], "0")).await;
