@@ -390,7 +390,12 @@ impl DataManagerImpl {
     /// A request for such a chunk continues its download, and [`DataManagerImpl::delete_chunk`] removes its
     /// parts. So does an assignment that does not name it, and the hold itself after it has been open for an
     /// hour. If the parts do not say what they are of, the dataset's id is all zeros and the range is empty.
+    ///
+    /// A hold that only looks returns none, because the owner of the directory may be downloading them.
     pub fn partial_chunks(&self) -> Vec<ChunkStatus> {
+        if self.inner.access != Access::Own {
+            return Vec::new();
+        }
         let status = |(id, staged): (ChunkId, Staged)| {
             let data_dir = self.inner.data_dirs.get(usize::from(staged.dir));
             let begun = data_dir.and_then(|data_dir| data_dir.begun.get(&id)).cloned().unwrap_or_default();
