@@ -41,6 +41,8 @@ pub(crate) enum Gate {
     Stores,
     /// The program that compares the public items of two commits, for `prove`.
     Interface,
+    /// The engine Trino, for `prove`. It takes more than a gigabyte.
+    Trino,
 }
 
 /// How to find out whether a prerequisite is there.
@@ -237,6 +239,12 @@ const TABLE: &[Prerequisite] = &[
                 "--features=bundled-libs,sqlite",
             ],
         },
+    },
+    Prerequisite {
+        what: "trino-server",
+        gate: Gate::Trino,
+        probe: Probe::Succeeds(&["sh", "-c", "command -v trino-server"]),
+        install: Install::Conda("trino-server=434"),
     },
     Prerequisite {
         what: "cargo-semver-checks",

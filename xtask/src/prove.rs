@@ -36,6 +36,9 @@ const RELEASED: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"]
 /// The parts that need S3 servers which `cargo xtask test` does not use.
 const OTHER_STORES: [&str; 2] = ["other stores", "real blocks from other stores"];
 
+/// The part that needs Trino.
+const TRINO: &str = "tables in Trino";
+
 /// All parts, in the order in which they run. `x 4` in a comment means that the tests run 4 times as often as
 /// the count says, for example once for each format and file system.
 const PARTS: &[Part] = &[
@@ -176,6 +179,11 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_BUILT_STORES", "1")],
     },
     Part {
+        name: TRINO,
+        tests: Tests::External("test_trino.py"),
+        variables: &[("LOGHOLD_TRINO_ROUNDS", "30")],
+    },
+    Part {
         // x 8: 304 cuts.
         name: "power cuts of downloads",
         tests: Tests::Mounting("test_power_cut.py"),
@@ -220,6 +228,9 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
             toolbox.provide(Gate::External, true)?;
             if parts.iter().any(|part| OTHER_STORES.contains(&part.name)) {
                 toolbox.provide(Gate::Stores, true)?;
+            }
+            if parts.iter().any(|part| part.name == TRINO) {
+                toolbox.provide(Gate::Trino, true)?;
             }
             Program::build(root, &target).map(Some)
         })?;

@@ -44,6 +44,6 @@ pub use manifest::{ChunkId, FileEntry, FileKind, Manifest};
 pub use object_store;
 pub use origin::{Join, Origin};
 pub use place::{Copies, Created, Dated, Place};
-pub use roles::{Role, is_sealer, open_consumer, register, slowest_relay};
+pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
 pub use same_log::{compare_log, record_digest};
 pub use store::{Checked, Reach, Store, missing_dir};

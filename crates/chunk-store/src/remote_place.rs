@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 use std::panic::resume_unwind;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use std::{fmt, thread};
+use std::{fmt, io, thread};
 
 use buckets::{Access, Away, Reason, Settings, Trust};
 use bytes::Bytes;
@@ -36,27 +36,35 @@ pub(crate) struct RemotePlace {
     runtime: Background,
 }
 
-/// A runtime that is shut down without waiting. The place may be dropped in a task of another runtime, where
-/// waiting panics.
-struct Background(Handle, Option<Runtime>);
+/// The runtime for the requests of all stores in this process. It starts with the first of them, and never ends,
+/// so a place can be dropped anywhere.
+#[derive(Clone, Copy)]
+struct Background(&'static Runtime);
 
 impl Background {
+    fn shared() -> io::Result<Background> {
+        static RUNTIME: OnceLock<Runtime> = OnceLock::new();
+        if let Some(runtime) = RUNTIME.get() {
+            return Ok(Background(runtime));
+        }
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let mut own = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
+        let shared = RUNTIME.get_or_init(|| own.take().expect("it was just built"));
+        // Another thread was first. Waiting for the end of a runtime panics in a task.
+        if let Some(own) = own {
+            own.shutdown_background();
+        }
+        Ok(Background(shared))
+    }
+
     /// Waits for the work. Tokio does not allow this within a task of the caller's runtime: there a helper
     /// thread waits, and this thread waits for it.
-    fn block_on<T: Send>(&self, work: impl Future<Output = T> + Send) -> T {
+    fn block_on<T: Send>(self, work: impl Future<Output = T> + Send) -> T {
         if Handle::try_current().is_err() {
-            return self.0.block_on(work);
+            return self.0.handle().block_on(work);
         }
-        let waited = thread::scope(|scope| scope.spawn(|| self.0.block_on(work)).join());
+        let waited = thread::scope(|scope| scope.spawn(|| self.0.handle().block_on(work)).join());
         waited.unwrap_or_else(|panic| resume_unwind(panic))
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.1.take() {
-            runtime.shutdown_background();
-        }
     }
 }
 
@@ -97,16 +105,9 @@ impl RemotePlace {
     pub(crate) fn of(store: Arc<dyn ObjectStore>, url: &Url) -> Result<RemotePlace, Error> {
         let prefix = Path::from_url_path(url.path())
             .map_err(|_| Error::plan("store", format!("{url}: the prefix is no plain path")))?;
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("sealer-store")
-            .enable_all()
-            .build()
-            .map_err(|error| Error::Store {
-                what: format!("starting a runtime: {error}"),
-                is_transient: false,
-            })?;
-        Ok(RemotePlace { store, prefix, runtime: Background(runtime.handle().clone(), Some(runtime)) })
+        let failed =
+            |error| Error::Store { what: format!("starting a runtime: {error}"), is_transient: false };
+        Ok(RemotePlace { store, prefix, runtime: Background::shared().map_err(failed)? })
     }
 
     fn list_after(&self, directory: &str, after: &str) -> Result<Vec<Dated>, Error> {

@@ -82,6 +82,11 @@ pub fn slowest_relay(log: &Reader) -> Result<Option<ConsumerStatus>, Error> {
     Ok(log.consumers_in_role(RELAY)?.into_iter().min_by_key(|relay| relay.position))
 }
 
+/// Returns true if the consumer of this name is a relay.
+pub fn is_relay(log: &Reader, name: &str) -> bool {
+    log.consumers_in_role(RELAY).is_ok_and(|all| all.iter().any(|relay| relay.name == name))
+}
+
 fn has_not_begun(log: &Reader, name: &str) -> Result<bool, Error> {
     Ok(log.consumer_status(name)?.is_none_or(|status| status.position.is_none()))
 }

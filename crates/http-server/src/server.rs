@@ -24,7 +24,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::socket::Socket;
 use crate::times::Times;
 
-/// The most connections at the same time. Others wait until one ends.
+/// The most connections at the same time, if the process may have enough files. When there are so many, each
+/// ends after its present request, so that idle ones cannot keep others out.
 const CONNECTIONS_MAX: usize = 4096;
 /// A connection without a request for this long is closed.
 const IDLE_MAX: Duration = Duration::from_mins(5);
@@ -122,11 +123,16 @@ impl Server {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        let (ending, _) = watch::channel(false);
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let mut ending = watch::Sender::new(false);
+        // A quarter of the files, because a process has several servers, and their requests need files too.
+        let room =
+            Arc::new(Semaphore::new(host::spare_handles().saturating_mul(2).clamp(1, CONNECTIONS_MAX)));
         let mut connections = JoinSet::new();
         let mut stop = std::pin::pin!(stop);
         loop {
+            if room.available_permits() == 0 {
+                std::mem::replace(&mut ending, watch::Sender::new(false)).send_replace(true);
+            }
             let next = async {
                 // The semaphore is never closed.
                 let place = Arc::clone(&room).acquire_owned().await.ok();

@@ -163,7 +163,11 @@ pub(crate) enum Command {
     #[command(subcommand, arg_required_else_help = true, after_help = fleet::FLEET_HELP)]
     Fleet(fleet::FleetCommand),
     /// Show whether all is well, which blocks are here, and what is missing
-    Status,
+    Status {
+        /// End with the exit code 1 if something needs care
+        #[arg(long)]
+        check: bool,
+    },
     /// Show the status and the download rate, updated every two seconds
     Top {
         /// Time between two updates

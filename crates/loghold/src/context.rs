@@ -38,8 +38,8 @@ impl Context {
             return Ok(Access::Served(owner, Box::new(self.clone())));
         }
         let Context { settings, notes } = self.clone();
-        let (until, lag) = Default::default();
-        let work = Work { hold: open(self)?, settings, notes, wishes: None, until, lag };
+        let (until, health, lag) = Default::default();
+        let work = Work { hold: open(self)?, settings, notes, wishes: None, until, health, lag };
         Ok(Access::Own(Box::new(work)))
     }
 

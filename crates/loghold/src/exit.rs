@@ -148,6 +148,38 @@ impl From<service::Error> for Failure {
     }
 }
 
+impl From<streams::Error> for Failure {
+    fn from(error: streams::Error) -> Failure {
+        use streams::Error as Stream;
+        let failure = |exit| Failure::new(exit, error.to_string());
+        match &error {
+            Stream::Log(error) => error.clone().into(),
+            Stream::Tables(error) => error.clone().into(),
+            Stream::Invalid(_) | Stream::TooLarge(_) | Stream::Unplanned { .. } => failure(Exit::Usage),
+            Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
+            Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
+            Stream::OldId(_) => failure(Exit::Error)
+                .hint("read again by the consumer's name, or give `at` of the record in the place of its id"),
+            Stream::Unseen(_) => failure(Exit::Error).hint(
+                "remove only what they have seen with --seen-by-all, or a consumer that is not coming back with `loghold log consumers rm`; --force removes the records all the same, and they are told",
+            ),
+            Stream::Sealed(_) => failure(Exit::Error).hint(
+                "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
+            ),
+            Stream::OtherLog(_) | Stream::KeyReused | Stream::Interrupted => failure(Exit::Error),
+        }
+    }
+}
+
+impl Failure {
+    /// Returns why a log could not be rolled back.
+    pub(crate) fn of_truncate(error: streams::Error) -> Failure {
+        let is_trimmed = matches!(error, streams::Error::Log(rtrans::Error::Trimmed { .. }));
+        let failure = Failure::from(error);
+        if is_trimmed { failure.hint("--after 0 removes all records that are there") } else { failure }
+    }
+}
+
 impl From<rtrans::Error> for Failure {
     fn from(error: rtrans::Error) -> Failure {
         use rtrans::Error as Log;

@@ -7,14 +7,15 @@ mod chunk_report;
 mod commands;
 mod config;
 mod context;
+mod dispatch;
 mod exit;
 mod fetched;
+mod fields;
 mod file_list;
 mod health;
 mod id_prefix;
 mod import;
 mod input;
-mod keep;
 mod logs;
 mod mirror;
 mod notes;
@@ -29,7 +30,9 @@ mod record_range;
 mod relay;
 mod remote;
 mod runtime;
+mod secrets;
 mod selection;
+mod server;
 mod settings;
 mod size_limit;
 mod stop;
@@ -40,9 +43,6 @@ mod wishes;
 
 use std::process::ExitCode;
 
-use clap::FromArgMatches;
-
-use crate::args::Arguments;
 use crate::exit::Outcome;
 
 fn main() -> ExitCode {
@@ -57,10 +57,8 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Outcome<ExitCode> {
-    let words: Vec<_> = std::env::args_os().collect();
-    let given = config::complete(words.clone(), args::command().get_matches_from(words))?;
-    let arguments = Arguments::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
+    let arguments = config::completed(&args::command().get_matches())?.0;
     output::use_colors(arguments.global.color);
     logs::show(&arguments.global);
-    commands::run(arguments)
+    dispatch::run(arguments)
 }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::context::Context;
 use crate::exit::Outcome;
+use crate::health::Health;
 use crate::notes::Notes;
 use crate::owner::Owner;
 use crate::settings::Settings;
@@ -45,6 +46,7 @@ pub(crate) struct Work {
     /// The chunks that commands have asked for. Set if `serve` has the hold open.
     pub(crate) wishes: Option<Arc<Wishes>>,
     pub(crate) until: Until,
+    pub(crate) health: Health,
     /// How far behind a follower is.
     pub(crate) lag: watch::Sender<Option<Lag>>,
 }

@@ -12,9 +12,10 @@ pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
 /// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
 /// code, it is [`Exit::Error`].
-pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 26] = [
+pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 27] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
+    ("no_scope", 403, None, "The token does not allow this"),
     ("other_host", 403, None, "The request was meant for another host"),
     ("other_origin", 403, None, "The request comes from a web page of another address"),
     ("not_found", 404, Some(Exit::NotFound), "Not found"),
@@ -47,6 +48,29 @@ pub(crate) struct Appended {
     pub(crate) first: Option<u64>,
     pub(crate) records: u64,
     pub(crate) durability: Cow<'static, str>,
+}
+
+impl From<streams::Appended> for Appended {
+    fn from(streams::Appended { first, records, reached }: streams::Appended) -> Appended {
+        Appended { first: first.map(rtrans::TransId::get), records, durability: reached.name().into() }
+    }
+}
+
+/// The records that remain after a trim. Its fields are stable.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Trimmed {
+    pub(crate) first: Option<u64>,
+    pub(crate) last: Option<u64>,
+    pub(crate) records_removed: u64,
+    /// Remarks for people.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<String>,
+}
+
+impl From<streams::Trimmed> for Trimmed {
+    fn from(streams::Trimmed { first, last, records_removed, notes }: streams::Trimmed) -> Trimmed {
+        Trimmed { first, last, records_removed, notes }
+    }
 }
 
 /// A problem, as it is read by the command that sent the request.

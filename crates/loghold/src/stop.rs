@@ -32,11 +32,6 @@ impl Stop {
         Stop::listen_to(pending(), Until::default(), act)
     }
 
-    /// Like [`Stop::listen`], for a command inside `serve`, which `until` can end too.
-    pub(crate) fn listen_until(until: Until) -> Outcome<Stop> {
-        Stop::listen_to(pending(), until, |_| {})
-    }
-
     /// Like [`Stop::listen`], but also stops when nobody reads stdout any more. This is for commands that
     /// only print what arrives. Otherwise they would notice it only when they print, and `tail -f | head`
     /// would run until the next record.
@@ -120,7 +115,7 @@ mod tests {
     fn a_question_that_is_asked_while_the_signal_arrives_is_answered() {
         for _ in 0..2_000 {
             let (sender, end) = watch::channel(());
-            let stop = Stop::listen_until(Until::gone([end])).unwrap();
+            let stop = Stop::listen_to(pending(), Until::gone([end]), |_| {}).unwrap();
             thread::scope(|scope| {
                 scope.spawn(|| while stop.exit_by_now().is_none() {});
                 drop(sender);

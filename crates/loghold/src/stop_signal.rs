@@ -98,3 +98,8 @@ impl StopSignal {
         }
     }
 }
+
+/// Waits until the sender is dropped.
+pub(crate) async fn end_of(mut running: watch::Receiver<()>) {
+    while running.changed().await.is_ok() {}
+}

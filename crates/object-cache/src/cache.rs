@@ -83,6 +83,8 @@ pub(crate) struct Shared {
     entries: Mutex<Entries>,
     pub(crate) buffers: Buffers,
     source_bytes: AtomicU64,
+    /// It begins as that of the options.
+    bytes_max: AtomicU64,
     local_bytes: AtomicU64,
     journal: Journal,
     /// What the previous process noted in the journal.
@@ -128,6 +130,7 @@ impl Cache {
             recent_reads,
             disk,
             clock,
+            bytes_max: AtomicU64::new(options.bytes_max),
             options,
             entries: Mutex::default(),
             buffers: Buffers::default(),
@@ -140,6 +143,11 @@ impl Cache {
         let thread = std::thread::Builder::new().name("object-cache".to_owned());
         let thread = thread.spawn(move || scan_entries(&looked, &is_ended))?;
         Ok(Cache { _scan: Arc::new(ScanThread { is_over, thread: Some(thread) }), shared })
+    }
+
+    /// Changes the most bytes that it keeps. If it has more, they go when the next object needs room.
+    pub fn set_bytes_max(&self, bytes_max: u64) {
+        self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Returns what the cache has done, and how much it holds.
@@ -256,7 +264,7 @@ impl Shared {
     /// only frees its room when its readers are done.
     fn make_room(&self, name: &str, bytes: u64) -> bool {
         let mut entries = self.entries();
-        let most = self.options.bytes_max;
+        let most = self.bytes_max.load(Ordering::Relaxed);
         if entries.by_name.get(name).is_some_and(|held| held.bytes + bytes > most / 2) {
             return false;
         }

@@ -138,11 +138,18 @@ pub fn whole(bytes: Bytes) -> Body {
 
 /// Counts responses by bucket and class of status. Cloning is cheap.
 #[derive(Clone, Debug)]
-pub struct Answers(Arc<BTreeMap<String, [AtomicU64; 4]>>);
+pub struct Answers(Arc<BTreeMap<String, Arc<[AtomicU64; 4]>>>);
 
 impl Answers {
     pub(crate) fn of<'a>(buckets: impl Iterator<Item = &'a String>) -> Answers {
-        Answers(Arc::new(buckets.map(|name| (name.clone(), Default::default())).collect()))
+        Answers(Arc::new(buckets.map(|name| (name.clone(), Arc::default())).collect()))
+    }
+
+    /// Returns counters for the same buckets. Those that `before` has too are shared with it.
+    pub(crate) fn after(&self, before: &Answers) -> Answers {
+        let counters =
+            self.0.iter().map(|(name, own)| (name.clone(), Arc::clone(before.0.get(name).unwrap_or(own))));
+        Answers(Arc::new(counters.collect()))
     }
 
     pub(crate) fn note(&self, bucket: &str, status: u16) {

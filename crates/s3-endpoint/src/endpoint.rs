@@ -165,6 +165,16 @@ impl Endpoint {
         Endpoint { server, ..self }
     }
 
+    /// Goes on with the counters of an endpoint that this one replaces.
+    #[must_use]
+    pub fn counting_on(self, before: &Endpoint) -> Endpoint {
+        Endpoint {
+            answers: self.answers.after(&before.answers),
+            requests: Arc::clone(&before.requests),
+            ..self
+        }
+    }
+
     /// Returns how long responses take to begin.
     pub fn times(&self) -> Times {
         self.server.times()
@@ -181,7 +191,8 @@ impl Endpoint {
         self.server.serve(listener, move |request| endpoint.clone().answer(request), stop).await;
     }
 
-    async fn answer(self, request: Request<Incoming>) -> Response<Body> {
+    /// Answers one request, for a caller that accepts the connections itself.
+    pub async fn answer(self, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let id = self.request_id();
         let route = self.route.as_ref().filter(|(path, _)| request.uri().path().starts_with(path.as_str()));

@@ -9,8 +9,9 @@
 //! | [`AsyncSealer`] | the same for async programs |
 //! | [`why`] | how far a log is sealed, and what prevents the next chunk |
 //! | [`Reading`] | the records of the chunks, then those of the log, as [`Line`]s |
-//! | [`LiveStore`] | the same as objects, for engines that read files |
-//! | [`Dataset`], [`SealedTables`] | the same as Iceberg tables |
+//! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the same as Iceberg tables |
+//! | [`LiveStore`] | the same as objects, for engines that list files |
+//! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
 //! | [`compact`] | merges small chunks |
 //! | [`audit`] | verifies a store, and names what is missing |
 //! | [`continue_store`] | lets a new or restored log continue a store |
@@ -52,36 +53,15 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod async_sealer;
-mod audit;
-mod avro;
-mod cells;
-mod column;
-mod column_ranges;
-mod compact;
-mod continuation;
-mod dataset;
-mod field_ids;
+mod files;
 mod iceberg;
-mod json;
-mod json_path;
-mod kept_heads;
-mod live_store;
-mod parquet_file;
+mod maintain;
 mod plan;
 mod propose;
-mod reading;
-mod resume_point;
+mod read;
 mod rows;
-mod scout;
-mod sealer;
-mod sealing;
-mod tables;
-mod time_text;
-mod trial;
-mod value;
-mod walk;
-mod why;
+mod seal;
+mod values;
 
 /// The types of other crates that occur in this one's signatures.
 pub use {
@@ -92,26 +72,30 @@ pub use {
     rtrans, serde_json,
 };
 
-pub use async_sealer::AsyncSealer;
-pub use audit::{Audit, Depth, audit};
 pub use chunk_store::{
     Checked, ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Place, Problem,
     Store, compare_log, is_sealer, object_store,
 };
-pub use column::{Column, ColumnKind, Decimal};
-pub use column_ranges::{Footers, ReadFooters};
-pub use compact::{Compacted, Compaction, compact, compact_each};
-pub use continuation::{Continuation, Continued, continue_store};
-pub use dataset::{Dataset, SealedTables};
-pub use iceberg::{IcebergFiles, IcebergManifests, IcebergTable, write_iceberg};
-pub use json_path::JsonPath;
-pub use live_store::LiveStore;
+pub use files::scratch::Scratch;
+pub use iceberg::column_ranges::{Footers, ReadFooters};
+pub use iceberg::dataset::{Dataset, SealedTables};
+pub use iceberg::static_files::{IcebergFiles, write_iceberg};
+pub use iceberg::table::{IcebergManifests, IcebergTable};
+pub use maintain::audit::{Audit, Depth, audit};
+pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
 pub use plan::{
     Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Pending, Plan, Retain, Table,
 };
 pub use propose::Proposal;
-pub use reading::{Covered, Line, Reading};
-pub use sealer::{Sealer, Source, Step};
-pub use time_text::{time_of_text, time_text};
-pub use trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
-pub use why::{SealState, Why, trial, unplaced, why};
+pub use read::live_store::{LiveStore, Snapshots};
+pub use read::live_tables::{LiveTables, Outlook};
+pub use read::objects::Objects;
+pub use read::reading::{Covered, Line, Reading};
+pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
+pub use seal::async_sealer::AsyncSealer;
+pub use seal::continuation::{Continuation, Continued, continue_store};
+pub use seal::sealer::{Sealer, Source, Step};
+pub use seal::why::{SealState, Why, trial, unplaced, why};
+pub use values::column::{Column, ColumnKind, Decimal};
+pub use values::json_path::JsonPath;
+pub use values::time_text::{time_of_text, time_text};

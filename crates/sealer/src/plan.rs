@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use chunk_store::Error;
 
-use crate::column::Column;
-use crate::json::Json;
-use crate::json_path::JsonPath;
+use crate::values::column::Column;
+use crate::values::json::Json;
+use crate::values::json_path::JsonPath;
 
 /// The file of the rejected records.
 pub(crate) const REJECTED: &str = "_rejected.parquet";

@@ -222,7 +222,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the store in memory that simulated workers share, for tests and benchmarks",
     },
     Allowed {
-        file: "crates/sealer/src/async_sealer.rs",
+        file: "crates/sealer/src/seal/async_sealer.rs",
         kinds: &[Spawns],
         reason: "the sealer's steps block, and have a thread of the runtime's",
     },
@@ -261,16 +261,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/loghold/src/commands/fleet/join.rs",
         kinds: &[Clocks],
         reason: "the store does not report a new plan, so it is asked at intervals",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/neighbours.rs",
-        kinds: &[Locks, Clocks, Spawns],
-        reason: "who has what, read by all answers and replaced with each plan, which it looks for now and then; how long a neighbour is waited for",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/workers.rs",
-        kinds: &[Locks, Clocks, Spawns],
-        reason: "what downloads have asked for, to know what is asked for again; how long the store is waited for alone, which is asked in a task",
     },
     Allowed {
         file: "crates/buckets/src/outage.rs",
@@ -450,7 +440,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "counters that anybody may read",
     },
     Allowed {
-        file: "crates/sealer/src/sealing.rs",
+        file: "crates/sealer/src/seal/sealing.rs",
         kinds: &[Spawns],
         reason: "the thread that encodes while tables are filled, ended with the chunk",
     },
@@ -495,36 +485,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "whether a bucket's odd keys were reported, which all requests share",
     },
     Allowed {
-        file: "crates/loghold/src/health/parts.rs",
-        kinds: &[Locks],
-        reason: "the parts of a process that report what is wrong with them",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/unsealed.rs",
-        kinds: &[Spawns, Clocks],
-        reason: "one task that compares the log with its store at intervals, and ends with the runtime",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/bucket_state.rs",
-        kinds: &[Locks, Spawns, Clocks],
-        reason: "a task that asks a bucket at the start, and why it refuses",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/catalog/mod.rs",
-        kinds: &[Locks],
-        reason: "the datasets that requests share",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/catalog/sources.rs",
-        kinds: &[Locks, Spawns],
-        reason: "the last look at a dataset, which two tables of a query share, and reading a chain, which blocks",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/catalog/files.rs",
-        kinds: &[Locks],
-        reason: "when each object in memory was named last",
-    },
-    Allowed {
         file: "crates/object-cache/src/versions.rs",
         kinds: &[Locks],
         reason: "when a version was written down, which its copies share",
@@ -565,11 +525,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "keys that can be replaced while requests are checked",
     },
     Allowed {
-        file: "crates/loghold/src/commands/serve/token.rs",
-        kinds: &[Locks],
-        reason: "a token that can be replaced while requests are checked",
-    },
-    Allowed {
         file: "crates/chunk-store/src/disk_place.rs",
         kinds: &[Locks],
         reason: "the directory that is at a store's path now",
@@ -600,59 +555,14 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "counters that all connections share",
     },
     Allowed {
-        file: "crates/loghold/src/commands/serve/api/process.rs",
-        kinds: &[Files],
-        reason: "what the system says of this process stands in /proc",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/away.rs",
-        kinds: &[Clocks, Spawns],
-        reason: "looks for a disk that is not mounted yet; a mount may hang",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/api/log.rs",
-        kinds: &[Locks, Spawns, Clocks],
-        reason: "the writer that all requests share, opened beside the tasks that wait for it; answers that are remembered",
-    },
-    Allowed {
         file: "crates/object-cache/src/journal.rs",
         kinds: &[Locks],
         reason: "where the next line of the journal goes",
     },
     Allowed {
-        file: "crates/loghold/src/commands/serve/api/body.rs",
-        kinds: &[Clocks],
-        reason: "how long a client may take to send a body",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/api/mod.rs",
-        kinds: &[Clocks, Locks, Spawns],
-        reason: "looks at the hold beside the tasks that wait for connections; how often it looks while a page is open",
-    },
-    Allowed {
         file: "crates/loghold/src/commands/status/top.rs",
         kinds: &[Clocks],
         reason: "how often the state is shown",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/api/events.rs",
-        kinds: &[Clocks, Spawns],
-        reason: "the last events, noted by a task and read by all streams; one on which nothing happens says so from time to time",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/jobs.rs",
-        kinds: &[Clocks, Spawns],
-        reason: "a thread for each command that runs beside, how it ended last, and the pause before it is run again",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/operations.rs",
-        kinds: &[Spawns],
-        reason: "a thread for each operation that another process asks for",
-    },
-    Allowed {
-        file: "crates/loghold/src/commands/serve/held.rs",
-        kinds: &[Locks, Spawns],
-        reason: "where held files came from, read by a thread of its own",
     },
     Allowed {
         file: "crates/loghold/src/owner.rs",
@@ -663,11 +573,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/loghold/src/wishes.rs",
         kinds: &[Locks],
         reason: "one file that several commands write anew",
-    },
-    Allowed {
-        file: "crates/sealer/src/live_store.rs",
-        kinds: &[Locks, Spawns],
-        reason: "what was listed last, and a look at log and store beside the task that lists",
     },
     Allowed {
         file: "xtask/src/engines.rs",

@@ -29,7 +29,12 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "service",
         uses: &["chunk-store", "data-manager", "fleet", "host", "quantity", "rtrans"],
-        uses_in_tests: &["sealer"],
+        uses_in_tests: &["sealer", "streams"],
+    },
+    Crate {
+        name: "streams",
+        uses: &["buckets", "chunk-store", "host", "quantity", "rtrans", "sealer"],
+        uses_in_tests: &[],
     },
     Crate { name: "origin", uses: &[], uses_in_tests: &[] },
     Crate {
@@ -63,6 +68,7 @@ const CRATES: &[Crate] = &[
             "s3-endpoint",
             "sealer",
             "service",
+            "streams",
             "connections",
         ],
         uses_in_tests: &["origin"],

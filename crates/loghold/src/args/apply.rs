@@ -13,6 +13,11 @@ use quantity::parse_duration;
 
 use super::Blocks;
 
+/// The defaults, for the command line and the settings of `serve`.
+pub(crate) const ALL_BLOCKS: &str = "0..";
+pub(crate) const CONSUMER: &str = "hold";
+pub(crate) const PATIENCE: &str = "30s";
+
 pub(crate) const APPLY_HELP: &str = "\
 URL is the store of the sealed chunks: file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Each chunk is \
 printed when it has arrived. Chunks from elsewhere stay as they are.
@@ -23,13 +28,13 @@ After ^C, run the same command again to continue the downloads. An empty store i
 Exit codes: 3 when the directory of the store is missing, 4 when some chunks failed, 5 when a manifest is damaged or missing, 6 when the store \
 fails, 7 when the disk is full.";
 
-#[derive(Debug, Args, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub(crate) struct ApplyArguments {
     /// The store of the sealed chunks
     #[arg(long, value_name = "URL", value_parser = parse_store)]
     pub(crate) from: url::Url,
     /// Only chunks with these blocks: a..b, a..=b, or a.. without an end
-    #[arg(long, value_name = "RANGE", default_value = "0..", value_parser = parse_block_range_from)]
+    #[arg(long, value_name = "RANGE", default_value = ALL_BLOCKS, value_parser = parse_block_range_from)]
     pub(crate) blocks: Blocks,
     /// Continue with chunks that are sealed later
     #[arg(long)]
@@ -38,9 +43,9 @@ pub(crate) struct ApplyArguments {
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
     pub(crate) log: Option<PathBuf>,
     /// The name of this machine among the log's consumers
-    #[arg(long, value_name = "NAME", default_value = "hold", requires = "log")]
+    #[arg(long, value_name = "NAME", default_value = CONSUMER, requires = "log")]
     pub(crate) consumer: String,
     /// Give up on a chunk if its source fails for longer than this
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = PATIENCE, value_parser = parse_duration)]
     pub(crate) patience: Duration,
 }

@@ -1,5 +1,6 @@
 //! What `loghold fleet` takes.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -98,11 +99,34 @@ pub(crate) struct JoinArguments {
     #[arg(long, value_name = "URL", env = "LOGHOLD_ADDRESS")]
     pub(crate) address: Option<Url>,
     /// Time between two signs of life
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration, env = "LOGHOLD_SIGN_EVERY")]
+    #[arg(long, value_name = "TIME", default_value = SIGN_EVERY, value_parser = parse_duration, env = "LOGHOLD_SIGN_EVERY")]
     pub(crate) every: Duration,
     /// How long to keep chunks after other workers have taken them over
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration, env = "LOGHOLD_DRAIN")]
+    #[arg(long, value_name = "TIME", default_value = DRAIN, value_parser = parse_duration, env = "LOGHOLD_DRAIN")]
     pub(crate) drain: Duration,
+}
+
+const SIGN_EVERY: &str = "30s";
+const DRAIN: &str = "2m";
+
+impl JoinArguments {
+    /// Returns the arguments of a worker inside `serve`, which only the variables can set.
+    pub(crate) fn of_environment(fleet: Url) -> Result<JoinArguments, String> {
+        fn variable<T, E: Display>(name: &str, parse: fn(&str) -> Result<T, E>) -> Result<Option<T>, String> {
+            let text = std::env::var(name).ok();
+            text.map(|text| parse(&text).map_err(|error| format!("{name} is {text:?}: {error}"))).transpose()
+        }
+        Ok(JoinArguments {
+            meeting: Meeting { fleet },
+            name: variable("LOGHOLD_WORKER", str::parse)?,
+            rack: variable("LOGHOLD_RACK", str::parse)?,
+            capacity: variable("LOGHOLD_CAPACITY", parse_bytes)?,
+            address: variable("LOGHOLD_ADDRESS", Url::parse)?,
+            every: variable("LOGHOLD_SIGN_EVERY", parse_duration)?
+                .map_or_else(|| parse_duration(SIGN_EVERY), Ok)?,
+            drain: variable("LOGHOLD_DRAIN", parse_duration)?.map_or_else(|| parse_duration(DRAIN), Ok)?,
+        })
+    }
 }
 
 #[derive(Debug, Args)]

@@ -10,10 +10,10 @@ use rtrans::{Level, Parameters, Scheduling, TypeNo};
 use crate::args::dir::dir;
 #[cfg(feature = "nats")]
 use crate::args::relay::{self, RelayArguments, StreamArguments};
-use crate::keep::Keep;
 use crate::record_range::{RecordRange, parse_record, parse_record_range};
 use crate::timestamp::{Moment, parse_moment};
 use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
+use streams::Keep;
 
 #[derive(Debug, Args)]
 pub(crate) struct LogArguments {
@@ -363,10 +363,11 @@ pub(crate) struct TrimArguments {
     pub(crate) dry_run: bool,
 }
 
-impl TrimArguments {
-    /// Returns whether a bound is given besides the positions of the consumers.
-    pub(crate) fn is_bounded(&self) -> bool {
-        self.older_than.is_some() || self.before.or(self.keep_records).or(self.keep_bytes).is_some()
+impl From<&TrimArguments> for streams::Trim {
+    fn from(arguments: &TrimArguments) -> streams::Trim {
+        let TrimArguments { before, older_than, keep_records, keep_bytes, seen_by_all, force, dry_run } =
+            *arguments;
+        streams::Trim { before, older_than, keep_records, keep_bytes, seen_by_all, force, dry_run }
     }
 }
 

@@ -11,7 +11,7 @@ use url::Url;
 use crate::args::dir::dir;
 use crate::args::log::KEEP_HELP;
 use crate::args::sealing::{directory_url, parse_store};
-use crate::keep::Keep;
+use streams::Keep;
 
 pub(crate) const SERVE_HELP: &str = "\
 A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \
@@ -76,7 +76,7 @@ pub(crate) struct ServeArguments {
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS)]
     #[arg(
-        help = "Require the token in this file at --http [default: any client on this machine may connect]"
+        help = "Require a token of this file at --http; scopes may follow it: append, read, administer [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "http", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
@@ -133,7 +133,7 @@ fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._".contains(&byte)
 }
 
-fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
+pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
     let text = text.trim();
     let (name, url) = match text.split_once('=') {
         Some((name, url)) => (name.trim().to_owned(), url.trim().to_owned()),
@@ -159,7 +159,7 @@ fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
     Ok(BucketArgument { name, url })
 }
 
-fn parse_address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let text = text.trim().trim_start_matches("http://").trim_end_matches('/');
     let text = text.replace("localhost", "127.0.0.1");
     // A port alone, with or without its colon.
@@ -169,7 +169,7 @@ fn parse_address(text: &str) -> Result<SocketAddr, String> {
     }
 }
 
-fn parse_endpoint(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
     let url = Url::parse(text.trim()).map_err(|error| error.to_string())?;
     let is_server = matches!(url.scheme(), "http" | "https") && url.has_host();
     if is_server { Ok(url) } else { Err("it is not of the form https://HOST".to_owned()) }

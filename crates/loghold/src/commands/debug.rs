@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Outcome};
 use crate::operation::{Operation, Rows, Work};
 use crate::output::print_object;
+use crate::secrets::without_secrets;
 use crate::settings::Settings;
 use crate::timestamp::show_time;
 
@@ -47,7 +48,7 @@ impl Operation for Gathering {
     type Row = ();
     type Report = Bundle;
 
-    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
+    fn run(&self, Work { hold, health, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
         let system = rustix::system::uname();
         let parts = [system.sysname(), system.release(), system.machine()];
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -61,40 +62,8 @@ impl Operation for Gathering {
             cores: available_parallelism().map_or(0, usize::from),
             command: std::env::args_os().map(|word| without_secrets(&word.to_string_lossy())).collect(),
             variables,
-            status: StatusReport::of(hold),
+            status: StatusReport::of(hold, health),
             leases: hold.leases().iter().map(LeaseReport::new).collect(),
         })
-    }
-}
-
-/// Returns a word of a command line. URLs in it lose their credentials and queries.
-pub(crate) fn without_secrets(word: &str) -> String {
-    let mut parts = word.split("://");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| {
-        let part = part.split('?').next().unwrap_or_default();
-        let (authority, path) = part.split_at(part.find('/').unwrap_or(part.len()));
-        let host = authority.rsplit('@').next().unwrap_or_default();
-        format!("{text}://{host}{path}")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_opens_an_address_is_left_out() {
-        for (word, shown) in [
-            ("--data-dir", "--data-dir"),
-            ("data=s3://me:secret@bucket/a", "data=s3://bucket/a"),
-            ("--mirror=https://a/=https://b/?sig=secret", "--mirror=https://a/=https://b/"),
-            ("https://host/a?X-Amz-Signature=secret", "https://host/a"),
-            ("--mirror=https://a/=https://me:secret@b/", "--mirror=https://a/=https://b/"),
-            ("a?b", "a?b"),
-        ] {
-            let found = without_secrets(word);
-            assert!(found == shown && !found.contains("secret"), "{found}");
-        }
     }
 }

@@ -15,31 +15,32 @@ pub(crate) const CODES: [&str; 4] = ["planner_stopped", "planner_frozen", "worke
 /// The state of the fleet, and its newest plan.
 type Known = (Option<Outlook>, Option<Arc<Plan>>);
 
-/// What the worker of this process knows, while it runs.
-static HERE: Mutex<Known> = Mutex::new((None, None));
-
-/// Publishes what the worker of this process knows.
-pub(crate) fn publish(known: Known) {
-    *locked(&HERE) = known;
-}
+/// What the worker of this process knows, while it runs. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KnownFleet(Arc<Mutex<Known>>);
 
 /// Withdraws what the worker knows when it ends.
-pub(crate) struct Withdrawal;
+pub(crate) struct Withdrawal(pub(crate) KnownFleet);
 
-impl Drop for Withdrawal {
-    fn drop(&mut self) {
-        publish((None, None));
+impl KnownFleet {
+    pub(crate) fn publish(&self, known: Known) {
+        *locked(&self.0) = known;
+    }
+
+    pub(crate) fn outlook(&self) -> Option<Outlook> {
+        locked(&self.0).0.clone()
+    }
+
+    /// Returns the newest plan that the worker has read.
+    pub(crate) fn newest_plan(&self) -> Option<Arc<Plan>> {
+        locked(&self.0).1.clone()
     }
 }
 
-/// Returns what the worker of this process knows of its fleet.
-pub(crate) fn here() -> Option<Outlook> {
-    locked(&HERE).0.clone()
-}
-
-/// Returns the newest plan that the worker of this process has read.
-pub(crate) fn newest_plan() -> Option<Arc<Plan>> {
-    locked(&HERE).1.clone()
+impl Drop for Withdrawal {
+    fn drop(&mut self) {
+        self.0.publish((None, None));
+    }
 }
 
 pub(crate) fn troubles(outlook: &Outlook) -> Vec<Trouble> {

@@ -7,6 +7,7 @@ use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use quantity::counted;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use streams::{Concern, Condition};
 
 /// The severity of what cannot wait, as in the alerts.
 const PAGE: &str = "page";
@@ -14,7 +15,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 21] = [
+pub(crate) const CODES: [(&str, &str); 30] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -29,7 +30,16 @@ pub(crate) const CODES: [(&str, &str); 21] = [
     ("log_away", PAGE),
     ("log_not_trimmed", TICKET),
     ("job_failing", PAGE),
+    ("sealer_stuck", PAGE),
+    ("sealing_halted", PAGE),
+    ("records_unsealed", TICKET),
+    ("records_rejected", TICKET),
     ("table_failing", PAGE),
+    ("files_missing", PAGE),
+    ("relay_stuck", PAGE),
+    ("consumer_stuck", TICKET),
+    ("follower_stuck", PAGE),
+    ("settings_refused", TICKET),
     ("certificate_ends", TICKET),
     ("certificate_ended", PAGE),
     ("planner_stopped", PAGE),
@@ -56,6 +66,52 @@ impl Trouble {
     pub(crate) fn new(code: &'static str, what: String, advice: &'static str) -> Trouble {
         let severity = CODES.iter().find(|(known, _)| *known == code).map_or(PAGE, |(_, severity)| severity);
         Trouble { code: code.into(), severity: severity.into(), what, advice: advice.into(), for_ms: None }
+    }
+}
+
+impl From<Condition> for Trouble {
+    fn from(Condition { concern, what }: Condition) -> Trouble {
+        let (code, advice) = match concern {
+            Concern::LogAway => ("log_away", "mount its disk, or put the log back; it is offered again then"),
+            Concern::LogFailed => {
+                ("log_failed", "mend the cause; after a fault of the disk, start the program again")
+            }
+            Concern::LogFull => ("log_full", "make room, or trim the log; appends are taken again then"),
+            Concern::LogNotTrimmed => {
+                ("log_not_trimmed", "end the other process that writes it, or repair the cause")
+            }
+            Concern::SealerFailing => (
+                "job_failing",
+                "mend the cause, and it goes on; `late = \"reject\"` in the plan sets late records aside",
+            ),
+            Concern::SealerStuck => {
+                ("sealer_stuck", "look at the store; the records are safe in the log meanwhile")
+            }
+            Concern::SealingHalted => (
+                "sealing_halted",
+                "roll the log back, or set late records aside with `late = \"reject\"` in the plan",
+            ),
+            Concern::RecordsUnsealed => {
+                ("records_unsealed", "run `loghold seal --follow`, or add `[[seal]]` to the settings")
+            }
+            Concern::RecordsRejected => (
+                "records_rejected",
+                "the table `_rejected` has them with their reasons; mend the plan or the producer",
+            ),
+            Concern::TableFailing => {
+                ("table_failing", "`loghold seal --why` and `loghold store check` say more")
+            }
+            Concern::FilesMissing => {
+                ("files_missing", "put them back from a backup; `loghold store check` names all of them")
+            }
+            Concern::RelayStuck => {
+                ("relay_stuck", "keep `loghold log relay` running, and look at its servers")
+            }
+            Concern::ConsumerStuck => {
+                ("consumer_stuck", "start it again, or remove it with `loghold log consumers rm`")
+            }
+        };
+        Trouble::new(code, what, advice)
     }
 }
 

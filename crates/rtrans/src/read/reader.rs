@@ -304,6 +304,19 @@ impl Reader {
         expect_in_place(self.segments.disk())
     }
 
+    /// Returns [`Error::Follower`] if the log follows one on another machine, so that no program can append to it.
+    ///
+    /// # Errors
+    /// Also if the directory cannot be examined.
+    pub fn expect_first(&self) -> Result<(), Error> {
+        let disk = self.segments.disk();
+        if ownership::is_follower(disk)? {
+            Err(Error::Follower { path: disk.root().to_owned() })
+        } else {
+            Ok(())
+        }
+    }
+
     /// Makes the log a follower of another one, for when another machine has taken over. The present writer
     /// stops before its next acknowledgement, and no program can append by [`Log::open`](crate::Log::open)
     /// any more.

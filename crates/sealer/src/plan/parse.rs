@@ -12,8 +12,8 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use strsim::levenshtein;
 
 use super::{Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Plan, RESERVED, Retain, Table};
-use crate::column::{Column, Encoding, Type};
-use crate::json_path::JsonPath;
+use crate::values::column::{Column, Encoding, Type};
+use crate::values::json_path::JsonPath;
 
 /// The size of a chunk if the plan sets none: 256 MiB.
 const CHUNK_BYTES: u64 = 256 << 20;
@@ -406,7 +406,7 @@ mod tests {
 
     use super::*;
     use crate::Decimal;
-    use crate::json::Json;
+    use crate::values::json::Json;
 
     const GOOD: &str = r#"
 dataset = "eth"

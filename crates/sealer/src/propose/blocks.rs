@@ -2,9 +2,9 @@
 
 use super::sample::{Sample, entries};
 use super::words::Words;
-use crate::json::Json;
-use crate::json_path::JsonPath;
-use crate::value::whole;
+use crate::values::json::Json;
+use crate::values::json_path::JsonPath;
+use crate::values::value::whole;
 
 /// Keys with these names name a block. The most certain ones come first.
 const NAMES: [&str; 9] = [

@@ -10,11 +10,11 @@ use super::sample::Sample;
 use super::seen::Seen;
 use super::text::quoted;
 use super::words::Words;
-use crate::column::{Encoding, Type, TypeSet};
-use crate::json::Json;
-use crate::json_path::JsonPath;
 use crate::plan::RESERVED;
-use crate::value::{Cell, Spelling, fill};
+use crate::values::column::{Encoding, Type, TypeSet};
+use crate::values::json::Json;
+use crate::values::json_path::JsonPath;
+use crate::values::value::{Cell, Spelling, fill};
 
 /// The columns of one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

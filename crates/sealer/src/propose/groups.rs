@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::new_name;
 use super::sample::{Sample, entries};
 use super::words::Words;
-use crate::json::Json;
-use crate::json_path::JsonPath;
+use crate::values::json::Json;
+use crate::values::json_path::JsonPath;
 
 /// The highest number of tables in a plan.
 const TABLES_MAX: usize = 62;

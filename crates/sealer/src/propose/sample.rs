@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use rtrans::Record;
 
-use crate::json::Json;
+use crate::values::json::Json;
 
 /// Some records.
 #[derive(Clone, Debug, Default)]

@@ -2,8 +2,8 @@
 //! Whether a type really accepts each value is tested with the column itself.
 
 use super::words::Words;
-use crate::json::Json;
-use crate::time_text::{TextTime, time_in_text};
+use crate::values::json::Json;
+use crate::values::time_text::{TextTime, time_in_text};
 
 /// Properties that a value may have, one bit each.
 type Looks = u32;

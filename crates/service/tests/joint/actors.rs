@@ -8,31 +8,30 @@ use chunk_store::object_store::path::Path;
 use chunk_store::object_store::{self, ObjectStore, ObjectStoreExt};
 use futures_util::TryStreamExt;
 use host::sim::Random;
-use sealer::{Compacted, Compaction, Line, LiveStore, Reading, Sealer, Source, Step, compact_each};
+use sealer::{Compacted, Compaction, Line, LiveStore, Objects, Reading, Step, compact_each};
+use streams::{Output, Sealing};
 
 use crate::bucket::{FILE, number_in, rows};
+use crate::stream::{output_of, stream_on};
 use crate::turns::{Gate, Start};
 use crate::world::World;
 
-/// Seals step by step. The first sealer runs in the process that writes the log, if its plan trims the log.
+/// Seals step by step. The first sealer runs in the process that writes the log.
 pub(crate) fn sealer(world: &World, gate: &Gate, number: usize) {
     let (plan, store) = (&world.plans[number], world.bucket.store_behind(gate));
-    let mut running: Option<(u64, Sealer)> = None;
+    let mut running: Option<(u64, Arc<Output>)> = None;
     while let Some(start) = gate.begin() {
         let before = world.before();
         running = running.filter(|(starts, _)| start == Start::Warm && *starts == before.starts);
-        let (_, sealer) = running.get_or_insert_with(|| {
-            let source = if plan.needs_writer() {
-                Source::Writer(world.state().log.clone())
-            } else {
-                Source::Reader(world.reader())
-            };
-            let sealer = Sealer::open_on(plan.clone(), source, &store, &world.time.clock()).unwrap();
-            world.state().image.has_sealer = true;
-            (before.starts, sealer.trusting_store())
+        let (_, output) = running.get_or_insert_with(|| {
+            let mut state = world.state();
+            state.image.has_sealer = true;
+            let stream =
+                if number == 0 { state.stream.clone() } else { stream_on(&state.image.sim, &world.time).0 };
+            (before.starts, output_of(&stream, plan, &store, Sealing::Forced))
         });
-        match sealer.step() {
-            Ok(Step::Overtaken) => world.count("overtaken sealers", 1),
+        match output.seal() {
+            Ok(Some(Step::Overtaken)) => world.count("overtaken sealers", 1),
             Ok(_) => {}
             Err(error) => world.expect_cause(&before, gate, &error),
         }
@@ -84,19 +83,38 @@ fn all_lines(reading: &mut Reading) -> Result<Vec<u64>, Error> {
     Ok(rows.into_iter().map(|(_, number)| number).collect())
 }
 
-/// Lists the files of the table and reads them, as an engine does through `loghold serve`.
-pub(crate) fn live_tables(world: &World, gate: &Gate, _: usize) {
-    let store = world.bucket.store_behind(gate);
+/// Lists the files of the table and reads them, as an engine does through `loghold serve`. The first of these
+/// reads a stream, which asks the store as rarely as it may. The second one uses the library without a stream.
+pub(crate) fn live_tables(world: &World, gate: &Gate, number: usize) {
+    let (store, mut dice) = (world.bucket.store_behind(gate), Random::new(world.seed));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let mut running: Option<(u64, LiveStore)> = None;
+    let mut running: Option<(u64, LiveStore, Option<Arc<Output>>)> = None;
     while let Some(start) = gate.begin() {
         let before = world.before();
-        running = running.filter(|(starts, _)| start == Start::Warm && *starts == before.starts);
-        let (_, live) = running.get_or_insert_with(|| {
-            let objects = Arc::clone(&world.bucket.listed);
-            let plan = world.plans[0].clone();
-            (before.starts, LiveStore::new(objects, Path::default(), plan, &store, world.reader()))
+        running = running.filter(|(starts, ..)| start == Start::Warm && *starts == before.starts);
+        let (_, live, output) = running.get_or_insert_with(|| {
+            let (objects, plan) = (Arc::clone(&world.bucket.listed), world.plans[0].clone());
+            if number == 1 {
+                return (
+                    before.starts,
+                    LiveStore::new(objects, Path::default(), plan, &store, world.reader()),
+                    None,
+                );
+            }
+            let (stream, scratch) = stream_on(&world.state().image.sim, &world.time);
+            let output = output_of(&stream, &plan, &store, Sealing::Elsewhere);
+            let (kept, asked) = (Objects::new(&scratch, &world.time.clock()), Arc::clone(&output));
+            let live = LiveStore::over(
+                (objects, "s3://joint"),
+                (Path::default(), plan.layout),
+                kept,
+                Arc::new(move || asked.snapshot()),
+            );
+            (before.starts, live, Some(output))
         });
+        if let Some(output) = output.as_ref().filter(|_| dice.below(3) == 0) {
+            output.look();
+        }
         match runtime.block_on(all_rows(live)) {
             Ok(rows) => world.expect_table(&before, &rows),
             Err(error) => {

@@ -1,4 +1,4 @@
-//! Runs the whole way from an append to a table by a seed: two each of sealers, compactors, followers and live
+//! Runs the whole way from an append to a table by a seed. A `Stream` takes the changes, beside two each of sealers, compactors, followers and live
 //! readers, beside trims, rollbacks, restored backups, lost logs, take-overs, lost answers, kills and power cuts.
 //!
 //! The invariant: every acknowledged record is in the table exactly once, or an error names the reason.
@@ -10,6 +10,7 @@ mod actors;
 mod bucket;
 mod followers;
 mod operator;
+mod stream;
 mod turns;
 mod world;
 
@@ -29,7 +30,8 @@ const STEPS: usize = 150;
 /// The work of a process. The number tells the two of a kind apart.
 type Actor = fn(&World, &Gate, usize);
 
-const ACTORS: [Actor; 8] = [sealer, sealer, compactor, compactor, follower, follower, reading, live_tables];
+const ACTORS: [Actor; 9] =
+    [sealer, sealer, compactor, compactor, follower, follower, reading, live_tables, live_tables];
 
 /// Runs one seed, and returns how often each thing happened.
 fn run(seed: u64) -> BTreeMap<&'static str, u64> {

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chunk_store::{Role, is_sealer, open_consumer};
+use chunk_store::{Role, open_consumer};
 use host::sim::{Random, SimDisk};
-use rtrans::{Error, Reader, Retention, TransId, TypeNo};
+use rtrans::{Reader, TransId};
 use sealer::{Continuation, Depth, Sealer, Source, audit, continue_store};
+use streams::{Append, Change, Changed, Error, Trim, Truncate};
 
 use crate::bucket::number_in;
 use crate::followers::CONSUMER;
-use crate::world::{Image, World, open_log};
+use crate::stream::change;
+use crate::world::{Image, World, start_stream};
 
 /// No sync of the simulated disk takes this long to begin.
 const SYNC_WAIT_MAX: Duration = Duration::from_mins(1);
@@ -62,39 +64,46 @@ impl<'a> Operator<'a> {
 
     fn append(&mut self) {
         let (record, mut state) = (self.next_record(), self.world.state());
-        let id = state.log.append(TypeNo(1), &record).unwrap();
+        let Changed::Appended(appended) = change(&state.stream, Change::Append(Append::of(record))).unwrap()
+        else {
+            panic!()
+        };
         state.image.records.push(self.number);
-        assert_eq!(id.get(), state.image.records.len() as u64);
+        assert_eq!(appended.first, TransId::new(state.image.records.len() as u64));
     }
 
-    /// Trims as `--keep` does.
+    /// Trims as far as the consumers allow.
     fn trim(&self, kept: u64) {
         let state = self.world.state();
         if state.image.has_sealer {
-            let trimmed =
-                state.log.retain(&Retention { records_max: Some(kept), ..Retention::default() }).unwrap();
-            let (gone, sealed) = (index(state.log.first_id()), self.world.bucket.sealed().records.clone());
+            let trim = Trim { keep_records: Some(kept), seen_by_all: true, ..Trim::default() };
+            let Changed::Trimmed(trimmed) = change(&state.stream, Change::Trim(trim)).unwrap() else {
+                panic!()
+            };
+            let (gone, sealed) = (
+                index(state.stream.reader().unwrap().first_id()),
+                self.world.bucket.sealed().records.clone(),
+            );
             let is_sealed = state.image.records[..gone].iter().all(|record| sealed.contains(record));
             assert!(is_sealed, "records were trimmed before they were sealed");
             drop(state);
-            self.world.count("trimmed records", trimmed.records);
+            self.world.count("trimmed records", trimmed.records_removed);
         }
     }
 
-    /// Rolls back as `log truncate` does.
     fn roll_back(&self, records: u64, is_forced: bool) {
         let mut state = self.world.state();
         let last = TransId::new((state.image.records.len() as u64).saturating_sub(records));
-        let consumers = state.log.consumers().unwrap();
-        let is_sealed =
-            consumers.iter().any(|one| is_sealer(state.log.reader(), &one.name) && one.position > last);
-        if (is_sealed && !is_forced) || TransId::after(last) < state.log.first_id() {
+        if TransId::after(last) < state.stream.reader().unwrap().first_id() {
             return;
         }
-        match state.log.truncate_after(last) {
-            Err(Error::Finalized { .. }) => return,
-            done => done.unwrap(),
-        }
+        let truncate = Truncate { after: last.map_or(0, TransId::get), force: is_forced };
+        let is_sealed = match change(&state.stream, Change::Truncate(truncate)) {
+            Err(Error::Log(rtrans::Error::Finalized { .. })) => return,
+            Err(Error::Sealed(_)) if !is_forced => return,
+            Ok(Changed::Trimmed(trimmed)) => !trimmed.notes.is_empty(),
+            other => panic!("{other:?}"),
+        };
         state.image.records.truncate(index(TransId::after(last)));
         state.rollbacks += 1;
         state.continued_at = None;
@@ -143,7 +152,7 @@ impl<'a> Operator<'a> {
     fn start(&self) {
         let mut state = self.world.state();
         state.image.sim.kill();
-        state.log = open_log(&state.image.sim, &self.world.time);
+        state.stream = start_stream(&state.image.sim, &self.world.time);
         state.starts += 1;
     }
 
@@ -151,14 +160,14 @@ impl<'a> Operator<'a> {
     fn cut_power(&mut self) {
         self.append();
         let (record, other_process) = (self.next_record(), self.world.reader());
-        let (sim, log) = {
+        let (sim, stream) = {
             let state = self.world.state();
-            (state.image.sim.clone(), state.log.clone())
+            (state.image.sim.clone(), state.stream.clone())
         };
-        let next = log.next_id();
+        let next = stream.reader().unwrap().next_id();
         let got = std::thread::scope(|scope| {
             let syncs = sim.hold_syncs();
-            let append = scope.spawn(|| log.append(TypeNo(1), &record));
+            let append = scope.spawn(|| change(&stream, Change::Append(Append::of(record))));
             assert!(syncs.wait_for_one(SYNC_WAIT_MAX));
             let readers = [other_process, Reader::open_on(&sim.disk()).unwrap()];
             let got = readers.iter().find_map(|log| log.follow(next).next_within(Duration::ZERO).unwrap());

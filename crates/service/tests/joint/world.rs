@@ -8,8 +8,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use host::sim::{ManualClock, Random, SimDisk};
 use rtrans::{Log, Options, Reader, Threads};
 use sealer::Plan;
+use streams::{Change, Stream};
 
 use crate::bucket::{Bucket, FILE};
+use crate::stream::{change, stream_on};
 use crate::turns::Gate;
 
 /// What all processes share.
@@ -40,7 +42,8 @@ pub(crate) struct Image {
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) image: Image,
-    pub(crate) log: Log,
+    /// The stream in the process that writes the log.
+    pub(crate) stream: Stream,
     /// How often the machine was started. What a process has opened before is dead.
     pub(crate) starts: u64,
     /// How often records have left the log by a rollback.
@@ -81,7 +84,7 @@ impl World {
         let time = ManualClock::new(UNIX_EPOCH + Duration::from_secs(1_700_000_000));
         let image = Image { sim: SimDisk::new(seed), records: Vec::new(), has_sealer: false };
         let state = State {
-            log: open_log(&image.sim, &time),
+            stream: start_stream(&image.sim, &time),
             image,
             starts: 0,
             rollbacks: 0,
@@ -168,7 +171,12 @@ impl World {
     }
 }
 
-pub(crate) fn open_log(sim: &SimDisk, time: &ManualClock) -> Log {
-    Log::open_on(&sim.disk(), &time.clock(), Options { threads: Threads::None, ..Options::default() })
-        .unwrap()
+/// Starts the process that writes the log, and makes the log if there is none.
+pub(crate) fn start_stream(sim: &SimDisk, time: &ManualClock) -> Stream {
+    let options = Options { threads: Threads::None, ..Options::default() };
+    drop(Log::open_on(&sim.disk(), &time.clock(), options).unwrap());
+    let (stream, _) = stream_on(sim, time);
+    // This opens the log for writing.
+    change(&stream, Change::Keep(Vec::new())).unwrap();
+    stream
 }

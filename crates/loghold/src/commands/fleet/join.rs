@@ -12,9 +12,9 @@ use crate::commands::chunk::get::is_in_bucket;
 use crate::commands::fleet::store_of;
 use crate::context::Context;
 use crate::exit::{Exit, Outcome};
-use crate::health::outlook::{CODES, Withdrawal, publish};
-use crate::health::troubles_of;
-use crate::notes::{LastProblem, Notes};
+use crate::health::Health;
+use crate::health::outlook::{CODES, Withdrawal};
+use crate::notes::LastProblem;
 use crate::operation::{Operation, Rows, Work};
 use crate::output::Stream;
 use crate::runtime::{in_thread, run_until_stopped, runtime};
@@ -49,12 +49,12 @@ impl Operation for JoinArguments {
     }
 
     fn run(&self, work: &Work, row: &mut Rows<'_, ShareProgress>) -> Outcome<Exit> {
-        let Work { hold, settings, notes, .. } = work;
+        let Work { hold, settings, .. } = work;
         let store = store_of(&self.meeting, settings)?;
         let stores = settings.clone();
         let membership = membership(self, hold, settings);
         let worker = FleetWorker::new(hold, Board::of(&store), membership, move |url| stores.store(url));
-        let ended = run_until_stopped(runtime()?, work.until.clone(), take_turns(worker, (hold, notes), row));
+        let ended = run_until_stopped(runtime()?, work.until.clone(), take_turns(worker, work, row));
         work.close();
         ended
     }
@@ -62,18 +62,19 @@ impl Operation for JoinArguments {
 
 async fn take_turns(
     mut worker: FleetWorker,
-    (hold, notes): (&Hold, &Notes),
+    Work { hold, notes, health, .. }: &Work,
     row: &mut Rows<'_, ShareProgress>,
 ) -> Outcome<Exit> {
-    let _ended = Withdrawal;
+    let _ended = Withdrawal(health.fleet.clone());
     let mut last = None;
     let mut last_problem = LastProblem::default();
     loop {
         let pause = worker.pause();
-        let on = hold.clone();
+        let (on, asked) = (hold.clone(), health.clone());
         let turn;
-        (turn, worker) = in_thread("the worker", move || (worker.turn(conditions(&on)), worker)).await?;
-        publish((worker.outlook().cloned(), worker.newest_plan().cloned()));
+        (turn, worker) =
+            in_thread("the worker", move || (worker.turn(conditions(&on, &asked)), worker)).await?;
+        health.fleet.publish((worker.outlook().cloned(), worker.newest_plan().cloned()));
         match turn {
             Ok(progress) => {
                 last_problem.say(notes, None);
@@ -95,8 +96,8 @@ async fn take_turns(
 
 /// Returns the codes of what needs care at this worker. Problems of the whole fleet are left out, because
 /// every worker would report them.
-fn conditions(hold: &Hold) -> Vec<String> {
-    let own = troubles_of(hold).into_iter().map(|trouble| trouble.code.into_owned());
+fn conditions(hold: &Hold, health: &Health) -> Vec<String> {
+    let own = health.troubles(hold).into_iter().map(|trouble| trouble.code.into_owned());
     own.filter(|code| !CODES.contains(&code.as_str())).collect::<BTreeSet<_>>().into_iter().collect()
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod follow;
 pub(crate) mod join;
 mod operators;
 mod planning;
-pub(super) mod report;
+pub(crate) mod report;
 
 use ::fleet::Board;
 use chunk_store::Store;

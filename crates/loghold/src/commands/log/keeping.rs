@@ -3,9 +3,9 @@
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 
 use rtrans::{Error, Log};
+use streams::Keep;
 
 use crate::exit::Outcome;
-use crate::keep::{KEEP_EVERY, Keep};
 use crate::notes::{LastProblem, Notes};
 use crate::runtime::start_thread;
 
@@ -19,7 +19,7 @@ pub(super) fn keep_small(log: &Log, keep: Vec<Keep>, notes: Notes) -> Outcome<Sy
     let log = log.clone();
     let work = move || {
         let mut last = LastProblem::default();
-        while ended.recv_timeout(KEEP_EVERY) == Err(RecvTimeoutError::Timeout) {
+        while ended.recv_timeout(Keep::EVERY) == Err(RecvTimeoutError::Timeout) {
             match Keep::apply(&keep, &log) {
                 Err(Error::Closed) => return,
                 kept => last.say(&notes, kept.err().map(|error| format!("the log is not trimmed: {error}"))),

@@ -18,10 +18,9 @@ use tokio::runtime::Runtime;
 use url::form_urlencoded::Serializer;
 
 use crate::args::log::{TrimArguments, TruncateArguments};
-use crate::commands::log::trim::Trimmed;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::owner::send;
-use crate::protocol::{Appended, FRAMES, Refusal};
+use crate::protocol::{Appended, FRAMES, Refusal, Trimmed};
 use crate::runtime::runtime;
 
 /// How long a command waits until a daemon that has ended is back.

@@ -7,7 +7,7 @@ use std::path::Path;
 use host::Clock;
 use rtrans::{Reader, TransId};
 use schemars::JsonSchema;
-use sealer::{Finality, Misfits, Plan, SealState, Trial, Why};
+use sealer::{Finality, Misfits, Plan, SealState, Store, Trial, Why};
 use serde::Serialize;
 
 use super::{store_to_read, unconfirmed};
@@ -39,30 +39,30 @@ pub(crate) struct WhyReport {
 const HEADINGS: [&str; 6] = ["STATE", "SEALED TO BLOCK", "RECORD", "UNSEALED", "FINAL", "REASON"];
 
 pub(super) fn run(plan: &Plan, log: &Path, settings: &Settings) -> Outcome<Exit> {
-    print_rows(settings.format, &HEADINGS, &[report(plan, log, settings)?], WhyReport::cells)
+    let log = Reader::open(log).map_err(sealer::Error::from)?;
+    let report = report_on(plan, &log, &store_to_read(&plan.store, settings)?)?;
+    print_rows(settings.format, &HEADINGS, &[report], WhyReport::cells)
 }
 
 /// Reports how far a sealer with this plan is.
-pub(crate) fn report(plan: &Plan, log: &Path, settings: &Settings) -> Outcome<WhyReport> {
-    let log = Reader::open(log).map_err(sealer::Error::from)?;
-    let store = store_to_read(&plan.store, settings)?;
-    let why = sealer::why(plan, &log, &store, &Clock::system())?;
+pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<WhyReport> {
+    let why = sealer::why(plan, log, store, &Clock::system())?;
     let (state, reason) = match &why.state {
         SealState::Ready { last } => ("ready", format!("the next chunk ends with record {last}")),
         SealState::Waiting => ("waiting", waiting(plan, &why)),
         SealState::Halted(halt) => ("halted", halt.to_string()),
     };
-    let by_relay = unconfirmed(&log)?.filter(|_| why.state == SealState::Waiting);
+    let by_relay = unconfirmed(log)?.filter(|_| why.state == SealState::Waiting);
     let mut reasons = vec![by_relay.unwrap_or(reason)];
     if why.state == SealState::Waiting
-        && let Some(misfits) = sealer::unplaced(plan, &log, why.sealed.as_ref())?
+        && let Some(misfits) = sealer::unplaced(plan, log, why.sealed.as_ref())?
     {
         let Misfits { records, first, reason, .. } = misfits;
         reasons.push(format!("{records} records cannot be placed, the first is {first}: {reason}"));
     }
     let trial = match why.state {
         SealState::Halted(_) => None,
-        _ => sealer::trial(plan, &log, &store, &why)?,
+        _ => sealer::trial(plan, log, store, &why)?,
     };
     let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
     let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());

@@ -25,10 +25,11 @@ const MISSING_SHOWN_MAX: usize = 10;
 /// start has read them anyway, because there was no index.
 const LOOK_TIME_MANY_MAX: Duration = Duration::from_millis(100);
 
-pub(crate) fn run(settings: Settings) -> Outcome<Exit> {
+pub(crate) fn run(settings: Settings, is_check: bool) -> Outcome<Exit> {
     let context = Context::new(settings);
     let Looked { status, .. } = context.access(Context::look)?.ask(&Looking::Through)?;
-    print_object(context.settings.format, &status, || lines(&status))
+    let exit = print_object(context.settings.format, &status, || lines(&status))?;
+    Ok(if is_check && !status.is_well { Exit::Error } else { exit })
 }
 
 /// How thoroughly the hold is examined.
@@ -56,7 +57,10 @@ impl Operation for Looking {
             let has_many = work.hold.totals().ready > LOOKED_AT_MAX as u64;
             look_through_for(work, if has_many { LOOK_TIME_MANY_MAX } else { LOOK_TIME_MAX });
         }
-        Ok(Looked { status: StatusReport::of(&work.hold), fetched_bytes: work.hold.totals().fetched_bytes })
+        Ok(Looked {
+            status: StatusReport::of(&work.hold, &work.health),
+            fetched_bytes: work.hold.totals().fetched_bytes,
+        })
     }
 }
 

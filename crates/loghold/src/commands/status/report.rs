@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::chunk_report::{BlocksReport, ChunkReport, milliseconds, order};
+use crate::health::Health;
 use crate::health::trouble::Trouble;
-use crate::health::troubles_of;
 use crate::path_report::PathReport;
 
 /// The most rows in a list. The counts beside a list include all rows.
@@ -81,9 +81,9 @@ pub(crate) struct SourceReport {
 }
 
 impl StatusReport {
-    pub(crate) fn of(hold: &Hold) -> StatusReport {
+    pub(crate) fn of(hold: &Hold, health: &Health) -> StatusReport {
         let (totals, data_dirs, sources) = (hold.totals(), hold.data_dirs(), hold.sources());
-        let troubles = troubles_of(hold);
+        let troubles = health.troubles(hold);
         let mut missing: Vec<ChunkStatus> = hold.statuses_unready();
         missing.retain(is_missing);
         missing.sort_by_key(order);

@@ -1,0 +1,224 @@
+//! The keys of a settings file.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+
+use data_manager::suggestion::nearest;
+use quantity::{parse_bytes, parse_rate};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use toml::{Table, Value};
+
+use crate::args::GlobalArguments;
+use crate::args::dir::misread;
+use crate::config::text::{Several, Text};
+use crate::fields::fields_of;
+use crate::mirror::parse_mirror;
+
+/// The keys at the top of the file.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(super) struct File {
+    pub(super) bucket: Several<Text>,
+    pub(super) s3: Option<Text>,
+    pub(super) source: Option<Text>,
+    pub(super) keys: Option<Text>,
+    pub(super) http: Option<Text>,
+    pub(super) http_token: Option<Text>,
+    pub(super) json_log: bool,
+    pub(super) tls_cert: Option<Text>,
+    pub(super) tls_key: Option<Text>,
+    pub(super) plan: Option<Text>,
+    pub(super) log: Option<Text>,
+    pub(super) keep: Several<Text>,
+    pub(super) fleet: Option<Text>,
+    pub(super) cache_size: Option<Text>,
+    pub(super) stale_max: Option<Text>,
+    pub(super) seal: Several<Table>,
+    pub(super) apply: Several<Table>,
+}
+
+#[derive(Debug, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
+pub(super) struct SealTable {
+    pub(super) plan: Text,
+    pub(super) log: Option<Text>,
+    #[serde(default)]
+    pub(super) force: bool,
+    #[serde(default)]
+    pub(super) example: bool,
+    #[serde(default)]
+    pub(super) once: bool,
+    #[serde(default)]
+    pub(super) end: bool,
+    #[serde(default)]
+    pub(super) why: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ApplyTable {
+    pub(super) from: Text,
+    pub(super) blocks: Option<Text>,
+    pub(super) log: Option<Text>,
+    pub(super) consumer: Option<Text>,
+    pub(super) patience: Option<Text>,
+}
+
+/// The options of all commands. They may stand at the top, and in each table.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
+pub(super) struct Global {
+    data_dir: Several<Text>,
+    quiet: bool,
+    verbose: bool,
+    allow_private: bool,
+    allow_files: bool,
+    limit_rate: Option<Text>,
+    keep_free: Option<Text>,
+    connections: Option<Text>,
+    ca_file: Several<Text>,
+    mirror: Several<Text>,
+}
+
+/// Puts values of the file over defaults. The function says which options the user has given otherwise.
+pub(super) struct Over<'a>(pub(super) &'a dyn Fn(&str) -> bool);
+
+impl Over<'_> {
+    pub(super) fn one<T: Into<S>, S, E: Display>(
+        &self,
+        key: &str,
+        setting: &mut S,
+        text: Option<Text>,
+        parse: fn(&str) -> Result<T, E>,
+    ) -> Result<(), String> {
+        if let Some(text) = text.filter(|_| !self.0(key)) {
+            *setting = text.parse(key, parse)?.into();
+        }
+        Ok(())
+    }
+
+    pub(super) fn all<T, E: Display>(
+        &self,
+        key: &str,
+        setting: &mut Vec<T>,
+        Several(texts): Several<Text>,
+        parse: fn(&str) -> Result<T, E>,
+    ) -> Result<(), String> {
+        if !self.0(key) {
+            *setting = texts.into_iter().map(|text| text.parse(key, parse)).collect::<Result<_, _>>()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn switch(&self, key: &str, setting: &mut bool, is_on: bool) {
+        *setting |= is_on && !self.0(key);
+    }
+}
+
+impl Global {
+    pub(super) fn complete(self, over: &Over<'_>, global: &mut GlobalArguments) -> Result<(), String> {
+        let connections = |text: &str| {
+            text.parse::<u32>().ok().filter(|count| (1..=1024).contains(count)).ok_or("it is not in 1..=1024")
+        };
+        over.all("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
+        over.switch("quiet", &mut global.quiet, self.quiet);
+        over.switch("verbose", &mut global.verbose, self.verbose);
+        over.switch("allow-private", &mut global.allow_private, self.allow_private);
+        over.switch("allow-files", &mut global.allow_files, self.allow_files);
+        over.one("limit-rate", &mut global.limit_rate, self.limit_rate, parse_rate)?;
+        over.one("keep-free", &mut global.keep_free, self.keep_free, parse_bytes)?;
+        over.one("connections", &mut global.connections, self.connections, connections)?;
+        over.all("ca-file", &mut global.ca_file, self.ca_file, path)?;
+        over.all("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
+        if global.quiet && global.verbose {
+            Err("quiet and verbose contradict each other".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn path(text: &str) -> Result<PathBuf, String> {
+    if text.is_empty() { Err("it is empty".to_owned()) } else { Ok(text.into()) }
+}
+
+pub(super) fn parse_dir(text: &str) -> Result<PathBuf, String> {
+    let dir = path(text)?;
+    misread(&dir).map_or(Ok(dir), Err)
+}
+
+/// Reads TOML, and spells all keys as options are spelt.
+pub(super) fn parse(text: &str) -> Result<Table, String> {
+    let table = toml::from_str(text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        format!(
+            "line {}: {}",
+            before.matches('\n').count() + 1,
+            error.message().trim_end().replace('\n', ", ")
+        )
+    })?;
+    respelt(table)
+}
+
+fn respelt(table: Table) -> Result<Table, String> {
+    fn within(value: Value) -> Result<Value, String> {
+        match value {
+            Value::Table(table) => respelt(table).map(Value::Table),
+            Value::Array(values) => {
+                values.into_iter().map(within).collect::<Result<_, _>>().map(Value::Array)
+            }
+            value => Ok(value),
+        }
+    }
+    let mut spelt = Table::new();
+    for (key, value) in table {
+        if spelt.insert(key.replace('_', "-").to_ascii_lowercase(), within(value)?).is_some() {
+            return Err(format!("{key} is given twice"));
+        }
+    }
+    Ok(spelt)
+}
+
+/// Reads a table that has the keys of two types, and no others.
+pub(super) fn read_table<A: DeserializeOwned, B: DeserializeOwned>(table: &Table) -> Result<(A, B), String> {
+    let known = [fields_of::<A>(), fields_of::<B>()].concat();
+    if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
+        let meant = nearest(key, &known).map(|meant| format!(": did you mean {meant}?"));
+        return Err(format!("there is no setting {key}{}", meant.unwrap_or_default()));
+    }
+    Ok((read(table)?, read(table)?))
+}
+
+fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
+    serde_path_to_error::deserialize(Value::Table(table.clone())).map_err(|error| {
+        let (key, said) = (error.path().to_string(), error.inner().message());
+        match said.strip_prefix("missing field ") {
+            Some(missing) => format!("the setting {} is missing", missing.trim_matches('`')),
+            None if said.contains("expected a boolean") => format!("{key} is true or false"),
+            None if said.contains("expected a map") => format!("[[{key}]] is a table"),
+            None => format!("{key} has no value that this setting takes"),
+        }
+    })
+}
+
+/// Returns the values of an array, or the only value, as they would be typed. A switch that is off has none.
+pub(super) fn typed(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(values) => values.iter().flat_map(typed).collect(),
+        Value::String(text) => vec![text.clone()],
+        Value::Integer(number) => vec![number.to_string()],
+        Value::Boolean(true) => vec!["true".to_owned()],
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the command that does the work of a table.
+pub(super) fn shown_job(command: &str, table: &Table) -> String {
+    let words = table.iter().flat_map(|(key, value)| {
+        typed(value)
+            .into_iter()
+            .map(move |text| if value.is_bool() { format!("--{key}") } else { format!("--{key}={text}") })
+    });
+    [format!("{command} --follow")].into_iter().chain(words).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,80 @@
+//! `loghold config show`: prints the settings that `serve` would use, and where they come from.
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches};
+use serde::Serialize;
+
+use crate::args;
+use crate::args::serve::ConfigCommand;
+use crate::config::file::typed;
+use crate::config::{Config, completed, is_given, options_of_serve};
+use crate::exit::{Exit, Outcome};
+use crate::output::print_rows;
+use crate::settings::{DATA_DIR_VARIABLE, Settings};
+
+const HEADINGS: [&str; 3] = ["SETTING", "VALUE", "FROM"];
+
+/// Options that only concern one run, or name the file itself. They cannot be in the file.
+pub(super) const OF_THE_RUN: [&str; 6] = ["config", "output", "json", "color", "help", "version"];
+
+/// A setting, and where it comes from. Its fields are an interface.
+#[derive(Debug, Serialize, PartialEq, Eq)]
+struct Setting {
+    name: String,
+    value: String,
+    origin: String,
+}
+
+pub(crate) fn show(ConfigCommand::Show { origin, serve }: &ConfigCommand, own: &Settings) -> Outcome<Exit> {
+    let given = args::command().get_matches();
+    let (_, config) = completed(&given)?;
+    let file = serve.config.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
+    let settings = options_of_serve(&given).map(|given| settings(given, &config, &file)).unwrap_or_default();
+    let columns = if *origin { 3 } else { 2 };
+    print_rows(own.format, HEADINGS.get(..columns).unwrap_or_default(), &settings, |setting| {
+        let cells = [&setting.name, &setting.value, &setting.origin];
+        cells.into_iter().take(columns).cloned().collect()
+    })
+}
+
+pub(super) fn options() -> Vec<Arg> {
+    let all = args::command();
+    all.find_subcommand("serve").into_iter().flat_map(|serve| serve.get_arguments().cloned()).collect()
+}
+
+fn settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Setting> {
+    let setting = |arg: &Arg| {
+        let (name, id) = (arg.get_long().filter(|name| !OF_THE_RUN.contains(name))?, arg.get_id().as_str());
+        let in_file =
+            config.table.get(name).filter(|_| !is_given(serve, name)).map(typed).unwrap_or_default();
+        if !in_file.is_empty() {
+            return Some(Setting {
+                name: name.to_owned(),
+                value: in_file.join(", "),
+                origin: file.to_owned(),
+            });
+        }
+        let origin = match serve.value_source(id)? {
+            ValueSource::CommandLine => "command line".to_owned(),
+            ValueSource::EnvVariable => arg.get_env().unwrap_or_default().to_string_lossy().into_owned(),
+            _ if arg.get_action().takes_values() => "default".to_owned(),
+            // A switch that is off.
+            _ => return None,
+        };
+        let values = serve.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
+        Some(Setting { name: name.to_owned(), value: values.collect::<Vec<_>>().join(", "), origin })
+    };
+    let mut settings: Vec<Setting> = options().iter().filter_map(setting).collect();
+    let has_dirs = settings.iter().any(|setting| setting.name == "data-dir");
+    if let Some(dirs) = std::env::var_os(DATA_DIR_VARIABLE).filter(|_| !has_dirs) {
+        let (name, value) = ("data-dir".to_owned(), dirs.to_string_lossy().into_owned());
+        settings.push(Setting { name, value, origin: DATA_DIR_VARIABLE.to_owned() });
+    }
+    let jobs =
+        config.followers.iter().map(|job| &job.shown).chain(config.sealers.iter().map(|job| &job.shown));
+    settings.extend(jobs.filter_map(|shown| {
+        let (name, value) = shown.split_once(' ')?;
+        Some(Setting { name: name.to_owned(), value: value.to_owned(), origin: file.to_owned() })
+    }));
+    settings
+}

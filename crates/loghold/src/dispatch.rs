@@ -1,0 +1,52 @@
+//! Runs the command that the command line names.
+
+use std::process::ExitCode;
+
+use crate::args::log::LogCommand;
+use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, OutputFormat};
+use crate::commands::{apply, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, with};
+use crate::exit::{Failure, Outcome};
+use crate::settings::Settings;
+use crate::{config, server};
+
+/// Runs a command to its end.
+pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
+    let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
+    let prints_records = match &arguments.command {
+        Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
+        command => matches!(command, Command::Read(_)),
+    };
+    // The raw format has nothing but bytes, which makes sense only for records.
+    if settings.format == OutputFormat::Raw && !prints_records {
+        return Err(Failure::usage(
+            "-o raw is for records: `loghold log read`, `loghold log tail` and `loghold read`",
+        ));
+    }
+    // The command that `with` starts would inherit the higher limit, and may not be able to deal with it.
+    if !matches!(arguments.command, Command::With(_)) {
+        host::allow_handles();
+    }
+    let exit = match arguments.command {
+        Command::Chunk(command) => chunk::run(command, settings),
+        Command::Apply(arguments) => apply::run(arguments, &settings),
+        Command::Files(arguments) => chunk::run(ChunkCommand::Files(arguments), settings),
+        Command::Lease(command) => lease::run(&command, settings),
+        Command::With(arguments) => return with::run(&arguments, &settings),
+        Command::SqlInit(arguments) => sql_init::run(&arguments, &settings),
+        Command::Log(arguments) => log::run(arguments, &settings),
+        Command::Seal(arguments) => sealing::seal::run(&arguments, &settings),
+        Command::Read(arguments) => sealing::read::run(&arguments, &settings),
+        Command::Find(arguments) => sealing::find::run(&arguments, &settings),
+        Command::Store(command) => sealing::store::run(&command, &settings),
+        Command::Fleet(command) => fleet::run(&command, &settings),
+        Command::Status { check } => status::run(settings, check),
+        Command::Top { interval } => status::top::run(interval, settings),
+        Command::Serve(arguments) => server::run(&arguments),
+        Command::Config(command) => config::show(&command, &settings),
+        Command::Debug(DebugCommand::Bundle) => debug::bundle(settings),
+        Command::Demo(arguments) => demo::run(&arguments, &settings),
+        Command::Completions { shell } => man::completions(shell),
+        Command::Man { command } => man::run(&command),
+    };
+    exit.map(ExitCode::from)
+}

@@ -1,0 +1,213 @@
+//! Access to the addresses: local programs only, or any program with a key.
+
+use std::net::{SocketAddr, TcpListener as Socket};
+use std::path::Path;
+use std::time::SystemTime;
+
+use http_server::rustls::ServerConfig;
+use http_server::{Server, Tls};
+use listenfd::ListenFd;
+use s3_endpoint::Keys;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::watch;
+
+use crate::args::serve::ServeArguments;
+use crate::commands::log::served::address_of;
+use crate::exit::{Failure, Outcome};
+use crate::input::{read_text, shown};
+use crate::notes::Notes;
+use crate::server::certificate;
+use crate::server::token::Tokens;
+
+/// A longer file cannot be a file of keys.
+const KEYS_BYTES_MAX: usize = 1 << 20;
+
+/// The contents of the files with keys, token and certificate. They can be read again while the addresses are
+/// served.
+#[derive(Debug)]
+pub(super) struct Credentials {
+    /// For the buckets. Without keys, any program on this machine may read them.
+    pub(super) keys: Option<Keys>,
+    /// For the operators' address.
+    pub(super) token: Option<Tokens>,
+    /// For both addresses.
+    pub(super) tls: Option<Tls>,
+    /// When the certificate ends.
+    pub(super) certificate_ends: watch::Sender<Option<SystemTime>>,
+}
+
+impl Credentials {
+    pub(super) fn read(arguments: &ServeArguments) -> Outcome<Credentials> {
+        Ok(Credentials {
+            keys: arguments.keys.as_deref().map(read_keys).transpose()?.map(Keys::new),
+            token: arguments.http_token.as_deref().map(read_token).transpose()?,
+            tls: tls_of(arguments)?.map(Tls::new),
+            certificate_ends: watch::Sender::new(arguments.tls_cert.as_deref().and_then(certificate::end_of)),
+        })
+    }
+
+    /// Takes the contents of newer files.
+    pub(super) fn replace(&self, newer: Credentials) {
+        if let Some((keys, newer)) = self.keys.as_ref().zip(newer.keys) {
+            keys.replace(&newer);
+        }
+        if let Some((token, newer)) = self.token.as_ref().zip(newer.token) {
+            token.replace(&newer);
+        }
+        self.certificate_ends.send_replace(*newer.certificate_ends.borrow());
+        if let Some((tls, newer)) = self.tls.as_ref().zip(newer.tls) {
+            tls.replace(&newer);
+        }
+    }
+
+    /// Returns a server that uses TLS if there is a certificate.
+    pub(super) fn server(&self) -> Server {
+        Server::new(self.tls.clone())
+    }
+}
+
+fn tls_of(arguments: &ServeArguments) -> Outcome<Option<ServerConfig>> {
+    let files = arguments.tls_cert.as_ref().zip(arguments.tls_key.as_ref());
+    let config = files.map(|(certificates, key)| connections::server_config(certificates, key)).transpose();
+    config.map_err(|error| Failure::usage(error.to_string()))
+}
+
+fn read_token(file: &Path) -> Outcome<Tokens> {
+    let text = String::from_utf8(read_text(file, KEYS_BYTES_MAX)?).unwrap_or_default();
+    Tokens::parse(&text).map_err(|what| {
+        Failure::usage(format!("{} {what}", shown(file))).hint("`openssl rand -hex 32` makes one")
+    })
+}
+
+/// The sockets. They stay open until the daemon stops.
+#[derive(Debug)]
+pub(super) struct Sockets {
+    engines: Option<Socket>,
+    operators: Option<Socket>,
+}
+
+impl Sockets {
+    pub(super) fn open(arguments: &ServeArguments, credentials: &Credentials) -> Outcome<Sockets> {
+        let serves_engines = !arguments.bucket.is_empty();
+        let [for_engines, for_operators] = handed(serves_engines)?;
+        let engines = (serves_engines || for_engines.is_some()).then(|| {
+            let hint = "use an address at 127.0.0.1, or limit access with --keys";
+            let danger = ("read the buckets with your credentials", hint);
+            listen((arguments.s3, "--s3"), for_engines, credentials.keys.is_some(), danger)
+        });
+        let operators = arguments.http.map(|address| {
+            let hint = "let it listen at 127.0.0.1, or name a file with a token with --http-token";
+            let danger = ("see what is here", hint);
+            listen((address, "--http"), for_operators, credentials.token.is_some(), danger)
+        });
+        Ok(Sockets { engines: engines.transpose()?, operators: operators.transpose()? })
+    }
+
+    /// Returns the address for engines.
+    pub(super) fn of_engines(&self) -> Option<SocketAddr> {
+        self.engines.as_ref()?.local_addr().ok()
+    }
+
+    /// Returns the listeners for engines and for operators. Needs a tokio runtime around it.
+    pub(super) fn listeners(self) -> Outcome<[Option<TcpListener>; 2]> {
+        Ok([self.engines.map(listener_of).transpose()?, self.operators.map(listener_of).transpose()?])
+    }
+}
+
+/// Returns the sockets that systemd passed: the first for engines, the second for operators. A single socket
+/// is for engines if there are buckets, and for operators otherwise.
+fn handed(serves_engines: bool) -> Outcome<[Option<Socket>; 2]> {
+    let mut all = ListenFd::from_env();
+    let mut take = |place| {
+        let taken = if place < all.len() { all.take_tcp_listener(place) } else { Ok(None) };
+        taken.map_err(|error| Failure::io("taking over a socket of LISTEN_FDS", &error))
+    };
+    match take(1)? {
+        None if !serves_engines => Ok([None, take(0)?]),
+        second => Ok([take(0)?, second]),
+    }
+}
+
+/// Returns the socket from systemd, if there is one, and otherwise a new one. Systemd keeps its socket open
+/// while this program is replaced, so no connection is refused. Without a secret, only programs on this
+/// machine may reach the socket.
+fn listen(
+    (address, option): (SocketAddr, &str),
+    handed: Option<Socket>,
+    has_secret: bool,
+    (danger, hint): (&str, &str),
+) -> Outcome<Socket> {
+    // The socket from systemd may have any address.
+    let held = handed.as_ref().map_or(Ok(address), Socket::local_addr);
+    let held = held.map_err(|error| Failure::io("looking at the socket", &error))?;
+    if !has_secret && !held.ip().is_loopback() {
+        return Err(Failure::usage(format!("whoever reaches {held} would {danger}")).hint(hint));
+    }
+    handed.map_or_else(|| bind(address, option), Ok)
+}
+
+fn bind(address: SocketAddr, option: &str) -> Outcome<Socket> {
+    Socket::bind(address).map_err(|error| {
+        let failure = Failure::io(format_args!("listening at {address}"), &error);
+        if error.kind() == std::io::ErrorKind::AddrInUse {
+            failure.hint(format!("another program has this port: end it, or give another one with {option}"))
+        } else {
+            failure
+        }
+    })
+}
+
+fn listener_of(socket: Socket) -> Outcome<TcpListener> {
+    let listener = socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket));
+    listener.map_err(|error| Failure::io("listening", &error))
+}
+
+/// Opens the socket at which `loghold log append`, `trim` and `truncate` reach a log from any shell of this
+/// user. Without it, they can write to the log only while this process does not. Needs a tokio runtime around
+/// it.
+pub(super) fn listen_to_shells(log_dir: &Path, notes: &Notes) -> Option<UnixListener> {
+    let listener = address_of(log_dir).and_then(|address| {
+        let listener = std::os::unix::net::UnixListener::bind_addr(&address)?;
+        listener.set_nonblocking(true)?;
+        UnixListener::from_std(listener)
+    });
+    let say = |error: &std::io::Error| {
+        notes.say(&format!("`loghold log append` cannot write while this process runs: {error}"));
+    };
+    listener.inspect_err(say).ok()
+}
+
+/// Returns the pairs of key and secret in a file, in their order.
+pub(super) fn read_keys(file: &Path) -> Outcome<Vec<(String, String)>> {
+    let text = String::from_utf8(read_text(file, KEYS_BYTES_MAX)?);
+    let pairs = text.ok().and_then(|text| pairs(&text));
+    pairs.ok_or_else(|| {
+        let shown = shown(file);
+        Failure::usage(format!("{shown} has a line that is not ACCESS_KEY:SECRET, or none that is"))
+    })
+}
+
+/// Skips blank lines and comments.
+fn pairs(text: &str) -> Option<Vec<(String, String)>> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let pairs = lines.map(|line| {
+        let (key, secret) = line.split_once(':')?;
+        let pair = (key.trim().to_owned(), secret.trim().to_owned());
+        Some(pair).filter(|(key, secret)| !key.is_empty() && !secret.is_empty())
+    });
+    pairs.collect::<Option<Vec<_>>>().filter(|pairs| !pairs.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_pairs_on_lines_and_nothing_else() {
+        let read = pairs("# readers\r\n\r\none:a/b+c=\r\n two : d:e \n").unwrap();
+        assert_eq!(read, [("one".to_owned(), "a/b+c=".to_owned()), ("two".to_owned(), "d:e".to_owned())]);
+        for text in ["", "# none\n", "one", "one:\n", ":secret", "one:a\ntwo"] {
+            assert_eq!(pairs(text), None, "{text:?}");
+        }
+    }
+}

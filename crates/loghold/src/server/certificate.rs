@@ -1,0 +1,44 @@
+//! When the certificate of this server ends, and the condition that reports it in time.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use host::Clock;
+use http_server::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use http_server::rustls::pki_types::UnixTime;
+use http_server::rustls::server::ParsedCertificate;
+use http_server::rustls::{CertificateError, Error, RootCertStore};
+use quantity::show_duration;
+
+use crate::health::trouble::Trouble;
+
+/// How long before its end a certificate is reported.
+const NOTICE: Duration = Duration::from_hours(14 * 24);
+
+/// Returns when the first certificate of a PEM file ends, or `None` if it cannot be read.
+pub(super) fn end_of(file: &Path) -> Option<SystemTime> {
+    let certificates = connections::read_certificates(file).ok()?;
+    let certificate = ParsedCertificate::try_from(certificates.first()?).ok()?;
+    // Every certificate has ended by then, and the refusal says when.
+    let last = UnixTime::since_unix_epoch(Duration::MAX);
+    let checked =
+        verify_server_cert_signed_by_trust_anchor(&certificate, &RootCertStore::empty(), &[], last, &[]);
+    match checked {
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            Some(UNIX_EPOCH + Duration::from_secs(not_after.as_secs()))
+        }
+        _ => None,
+    }
+}
+
+/// Returns a condition if the certificate ends soon, or has ended.
+pub(super) fn trouble(ends: Option<SystemTime>) -> Option<Trouble> {
+    let (code, what) = match ends?.duration_since(Clock::system().wall()) {
+        Ok(left) if left <= NOTICE => {
+            ("certificate_ends", format!("the certificate of this server ends in {}", show_duration(left)))
+        }
+        Ok(_) => return None,
+        Err(_) => ("certificate_ended", "the certificate of this server has ended".to_owned()),
+    };
+    Some(Trouble::new(code, what, "renew it, and reload the service"))
+}

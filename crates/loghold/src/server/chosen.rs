@@ -1,0 +1,93 @@
+//! `Chosen`: what the command line, the environment and the files ask the daemon to do.
+
+use std::path::PathBuf;
+
+use rtrans::Reader;
+use sealer::Plan;
+use streams::path_in;
+use url::Url;
+
+use crate::args::serve::{BucketArgument, ServeArguments};
+use crate::args::{self, Command};
+use crate::commands::sealing::{log_of_environment, read_plan};
+use crate::config::{self, Config};
+use crate::exit::{Failure, Outcome};
+use crate::settings::Settings;
+
+/// All settings of the daemon at one moment.
+#[derive(Debug)]
+pub(super) struct Chosen {
+    pub(super) arguments: ServeArguments,
+    pub(super) settings: Settings,
+    pub(super) config: Config,
+    /// The plan of `--plan`, and its log.
+    pub(super) served: Option<(Plan, PathBuf)>,
+}
+
+impl Chosen {
+    /// Reads the settings as they are now, and checks what can be checked without a change.
+    pub(super) fn read() -> Outcome<Chosen> {
+        let (all, config) = config::completed(&args::command().get_matches())?;
+        let settings = Settings::resolve(&all.global, |name| std::env::var_os(name));
+        let Command::Serve(mut arguments) = all.command else {
+            return Err(Failure::usage("the command line is none of `serve`"));
+        };
+        let mut served = None;
+        if let Some(plan) = arguments.plan.as_deref().map(read_plan).transpose()? {
+            let log = arguments.log.clone().or_else(log_of_environment);
+            let log = log.ok_or_else(|| {
+                Failure::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG")
+            })?;
+            Reader::open(&log).map_err(sealer::Error::from)?;
+            // Programs append at `--http`. Without it, the variable leaves the log to other writers.
+            arguments.log = arguments.log.or_else(|| arguments.http.map(|_| log.clone()));
+            // The bucket that a log is sealed into is served too.
+            arguments.bucket.extend(bucket_of(&plan, &arguments)?);
+            served = Some((plan, log));
+        } else if let Some(log) = &arguments.log {
+            Reader::open(log)?;
+        }
+        settings.hold_options()?;
+        Ok(Chosen { arguments, settings, config, served })
+    }
+
+    /// Fails if other settings cannot be served at the sockets that were opened for these.
+    pub(super) fn expect_same_door(&self, newer: &Chosen) -> Outcome<()> {
+        let door = |of: &ServeArguments| {
+            let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
+            (of.s3, of.http, of.bucket.is_empty(), has)
+        };
+        if door(&newer.arguments) == door(&self.arguments) {
+            return Ok(());
+        }
+        Err(Failure::usage(
+            "other addresses, a first bucket, and keys, a token or a certificate where there was none need a restart",
+        ))
+    }
+
+    /// Fails if the plan of a sealer is there and cannot be read. A sealer waits for one that is not there yet.
+    pub(super) fn expect_plans(&self) -> Outcome<()> {
+        let plans = self.config.sealers.iter().map(|job| &job.arguments.plan);
+        plans.filter(|plan| plan.exists()).try_for_each(|plan| read_plan(plan).map(drop))
+    }
+
+    pub(super) fn scheme(&self) -> &'static str {
+        if self.arguments.tls_cert.is_some() { "https" } else { "http" }
+    }
+}
+
+/// Returns the bucket that the log is sealed into, named after the dataset. Returns `None` if a configured
+/// bucket already contains that place.
+fn bucket_of(plan: &Plan, arguments: &ServeArguments) -> Outcome<Option<BucketArgument>> {
+    let url = Url::parse(&plan.store).map_err(|error| Failure::usage(error.to_string()))?;
+    if arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some()) {
+        return Ok(None);
+    }
+    let name = BucketArgument::name_like(&plan.dataset);
+    if arguments.bucket.iter().any(|bucket| bucket.name == name) {
+        let message =
+            format!("the log is sealed into {}, and the bucket {name} is somewhere else", plan.store);
+        return Err(Failure::usage(message).hint("name the store too, as --bucket OTHER_NAME=URL"));
+    }
+    Ok(Some(BucketArgument { name, url }))
+}

@@ -1,0 +1,135 @@
+//! `Daemon`: everything that requests are answered from.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use host::locked;
+use http_server::Server;
+use streams::{Catalog, Streams};
+use tokio::sync::watch;
+
+use crate::health::trouble::Trouble;
+use crate::health::{Health, Parts};
+use crate::notes::Notes;
+use crate::operation::Work;
+use crate::server::access::Credentials;
+use crate::server::certificate;
+use crate::server::chosen::Chosen;
+use crate::server::jobs::JobState;
+use crate::server::plans::Logs;
+use crate::server::s3::Engines;
+use crate::server::worker::Worker;
+use crate::stop_signal::Until;
+
+/// How often followers and failed datasets are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// What stays for as long as the process does.
+#[derive(Debug)]
+pub(super) struct Daemon {
+    pub(super) streams: Streams,
+    pub(super) catalog: Catalog,
+    pub(super) credentials: Credentials,
+    pub(super) health: Health,
+    /// What engines connect to.
+    pub(super) engines_server: Server,
+    /// Why the last settings were not applied.
+    pub(super) refused: Mutex<Option<String>>,
+    now: ArcSwap<Now>,
+    jobs: Mutex<Vec<Arc<JobState>>>,
+    /// Dropping the sender ends everything that serves.
+    running: (Mutex<Option<watch::Sender<()>>>, watch::Receiver<()>),
+}
+
+/// What a reload may replace. The parts that it leaves alone are shared with the one before.
+#[derive(Debug)]
+pub(super) struct Now {
+    pub(super) chosen: Arc<Chosen>,
+    pub(super) worker: Arc<Worker>,
+    pub(super) engines: Engines,
+    pub(super) logs: Logs,
+}
+
+impl Daemon {
+    pub(super) fn new(
+        streams: Streams,
+        catalog: Catalog,
+        (credentials, engines_server): (Credentials, Server),
+        now: Now,
+    ) -> Arc<Daemon> {
+        let (sender, running) = watch::channel(());
+        Arc::new_cyclic(|own: &Weak<Daemon>| Daemon {
+            streams,
+            catalog,
+            credentials,
+            health: Health::of(Weak::clone(own) as _),
+            engines_server,
+            refused: Mutex::default(),
+            jobs: Mutex::default(),
+            now: ArcSwap::from_pointee(now),
+            running: (Mutex::new(Some(sender)), running),
+        })
+    }
+
+    pub(super) fn now(&self) -> Arc<Now> {
+        self.now.load_full()
+    }
+
+    pub(super) fn replace(&self, now: Now) {
+        self.now.store(Arc::new(now));
+    }
+
+    pub(super) fn jobs(&self) -> Vec<Arc<JobState>> {
+        locked(&self.jobs).clone()
+    }
+
+    pub(super) fn set_jobs(&self, jobs: Vec<Arc<JobState>>) {
+        *locked(&self.jobs) = jobs;
+    }
+
+    pub(super) fn notes(&self) -> Notes {
+        Notes::new(&self.now().chosen.settings)
+    }
+
+    /// Returns a receiver whose sender is dropped when the daemon stops.
+    pub(super) fn running(&self) -> watch::Receiver<()> {
+        self.running.1.clone()
+    }
+
+    pub(super) fn stop(&self) {
+        locked(&self.running.0).take();
+    }
+
+    /// Looks at the parts that have no task of their own for that. It never ends.
+    pub(super) async fn keep_looking(self: Arc<Daemon>) {
+        loop {
+            let fetched_bytes = self.now().worker.hold.totals().fetched_bytes;
+            self.jobs().iter().for_each(|job| job.look(fetched_bytes));
+            self.catalog.look_again().await;
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Returns what an operation on the hold needs.
+    pub(super) fn work(&self, notes: Notes, until: Until) -> Work {
+        let now = self.now();
+        now.worker.work(&now.chosen.settings, &self.health, notes, until)
+    }
+}
+
+impl Parts for Daemon {
+    fn troubles(&self) -> Vec<Trouble> {
+        let now = self.now();
+        let mut troubles = now.worker.troubles();
+        troubles.extend(certificate::trouble(*self.credentials.certificate_ends.borrow()));
+        troubles.extend(now.engines.troubles());
+        troubles.extend(self.streams.health().into_iter().chain(self.catalog.health()).map(Trouble::from));
+        troubles.extend(self.jobs().iter().filter_map(|job| job.trouble()));
+        troubles.extend(locked(&self.refused).as_ref().map(|why| {
+            let what = format!("the daemon runs with its earlier settings: {why}");
+            Trouble::new("settings_refused", what, "mend the file, and reload the service")
+        }));
+        troubles
+    }
+}

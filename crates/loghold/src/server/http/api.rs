@@ -1,0 +1,72 @@
+//! `Api`: what all requests share.
+
+use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
+
+use host::Clock;
+use http_server::Server;
+use serde_json::Value;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::chunk_report::milliseconds;
+use crate::server::daemon::Daemon;
+use crate::server::http::body::Budget;
+use crate::server::http::events::Events;
+use crate::server::http::history::History;
+use crate::server::http::reply::Problem;
+use crate::server::s3::Rest;
+
+/// The most event streams at the same time.
+const STREAMS_MAX: usize = 2048;
+
+/// The most readers of the log at the same time, and the most followers. Each of them has a thread.
+const READERS_MAX: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Api {
+    pub(super) daemon: Arc<Daemon>,
+    pub(super) rest: Arc<Rest>,
+    /// What operators connect to.
+    pub(super) server: Server,
+    pub(super) description: Value,
+    pub(super) events: Arc<Events>,
+    pub(super) history: Mutex<History>,
+    pub(super) bodies: Budget,
+    pub(super) streams: Places,
+    pub(super) readers: Places,
+    /// Followers have places of their own. They stay for long, and must not keep out other readers.
+    pub(super) followers: Places,
+}
+
+/// Room for a limited number of long answers.
+#[derive(Debug)]
+pub(super) struct Places(Arc<Semaphore>);
+
+impl Api {
+    pub(super) fn new(daemon: &Arc<Daemon>, rest: &Arc<Rest>, description: Value) -> Api {
+        let places = |count| Places(Arc::new(Semaphore::new(count)));
+        Api {
+            daemon: Arc::clone(daemon),
+            rest: Arc::clone(rest),
+            server: daemon.credentials.server(),
+            description,
+            events: Events::new(unix_ms()),
+            history: Mutex::default(),
+            bodies: Budget::default(),
+            streams: places(STREAMS_MAX),
+            readers: places(READERS_MAX),
+            followers: places(READERS_MAX),
+        }
+    }
+}
+
+impl Places {
+    pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        let full = |_| Problem::new("too_many", "as many streams are open as there may be");
+        Arc::clone(&self.0).try_acquire_owned().map_err(full)
+    }
+}
+
+pub(super) fn unix_ms() -> u64 {
+    Clock::system().wall().duration_since(UNIX_EPOCH).map_or(0, milliseconds)
+}

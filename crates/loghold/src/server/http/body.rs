@@ -1,0 +1,157 @@
+//! Reads the body of a request, or refuses one that a path does not take. All bodies share a budget of memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Collected, Limited};
+use http_server::header;
+use hyper::body::Body as _;
+use hyper::header::{EXPECT, HeaderMap};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::server::http::reply::Problem;
+
+/// How long a client may take to send the body of its request.
+const TIME_MAX: Duration = Duration::from_mins(1);
+
+/// How long a request waits for memory, and how long the rest of a refused body is read.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// How much of an unwanted body is read. A client that can finish sending is sure to get the refusal.
+const UNWANTED_BYTES_MAX: usize = 64 << 10;
+
+/// The memory for bodies, in units of 1 KiB. Small ones have their own, so that they do not wait behind large ones.
+const UNIT: usize = 1 << 10;
+const LARGE_UNITS: u32 = 128 << 10;
+const SMALL_UNITS: u32 = 32 << 10;
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// A body is in memory twice until it is written: as it came, and as the log takes it.
+const COPIES: usize = 2;
+
+/// The memory that bodies may take together.
+#[derive(Debug)]
+pub(super) struct Budget {
+    small: Arc<Semaphore>,
+    large: Arc<Semaphore>,
+}
+
+/// A part of the budget. Dropping it gives it back.
+#[derive(Debug, Default)]
+pub(super) struct Share(Option<OwnedSemaphorePermit>);
+
+impl Default for Budget {
+    fn default() -> Budget {
+        let [small, large] = [SMALL_UNITS, LARGE_UNITS].map(|units| Arc::new(Semaphore::new(units as usize)));
+        Budget { small, large }
+    }
+}
+
+impl Budget {
+    /// Waits until a share has so many bytes. A request that needs more than the whole budget gets the whole.
+    pub(super) async fn grow(&self, share: &mut Share, bytes: usize) -> Result<(), Problem> {
+        let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(LARGE_UNITS);
+        let room = if bytes <= COPIES * SMALL_BYTES_MAX { &self.small } else { &self.large };
+        let held = share.0.as_ref().map_or(0, |held| u32::try_from(held.num_permits()).unwrap_or(u32::MAX));
+        if units <= held {
+            return Ok(());
+        }
+        let is_same_room = share.0.as_ref().is_some_and(|held| Arc::ptr_eq(held.semaphore(), room));
+        let more = Arc::clone(room).acquire_many_owned(if is_same_room { units - held } else { units });
+        // Requests that hold a share may wait for each other, so they give up sooner than those in the queue.
+        let more = timeout(if is_same_room { WAIT_MAX / 10 } else { WAIT_MAX }, more)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        let more = more
+            .ok_or_else(|| Problem::new("busy", "other requests take all memory that there is for bodies"))?;
+        match share.0.as_mut().filter(|_| is_same_room) {
+            Some(held) => held.merge(more),
+            None => share.0 = Some(more),
+        }
+        Ok(())
+    }
+
+    /// Reads the whole body of a request, up to `bytes_max`.
+    pub(super) async fn read(
+        &self,
+        headers: &HeaderMap,
+        mut body: Body,
+        bytes_max: usize,
+    ) -> Result<(Bytes, Share), Problem> {
+        let (mut share, mut has_begun) = (Share::default(), false);
+        let announced = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
+        let too_long =
+            || Problem::new("too_large", format!("a request has {} MiB at the most", bytes_max >> 20));
+        let read = async {
+            if announced > Some(bytes_max) {
+                return Err(too_long());
+            }
+            // Half as much again leaves room for what its records take besides their bytes.
+            let cost = |bytes: usize| {
+                if bytes <= SMALL_BYTES_MAX { COPIES * bytes } else { COPIES * bytes + bytes / 2 }
+            };
+            self.grow(&mut share, cost(announced.unwrap_or(0))).await?;
+            has_begun = true;
+            let mut bytes = Vec::with_capacity(announced.unwrap_or(0));
+            while let Some(frame) = body.frame().await {
+                let frame = frame.map_err(|_| Problem::invalid("the body ends early"))?;
+                let Ok(data) = frame.into_data() else { continue };
+                let len = bytes.len() + data.len();
+                if len > bytes_max {
+                    return Err(too_long());
+                }
+                if announced.is_none() {
+                    // Nobody knows how long it becomes, so a long one takes its share at once.
+                    self.grow(&mut share, cost(if len <= SMALL_BYTES_MAX { len } else { len.max(16 << 20) }))
+                        .await?;
+                }
+                bytes.extend_from_slice(&data);
+            }
+            Ok(bytes)
+        };
+        let slow = |_| Err(Problem::new("too_slow", "the request did not come to its end in a minute"));
+        match timeout(TIME_MAX, read).await.unwrap_or_else(slow) {
+            Ok(bytes) => Ok((bytes.into(), share)),
+            Err(problem) => {
+                drop(share);
+                let waits =
+                    header(headers, EXPECT).is_some_and(|what| what.eq_ignore_ascii_case("100-continue"));
+                if problem.code != "too_slow" && (has_begun || !waits) {
+                    skip(body, bytes_max.saturating_mul(4)).await;
+                }
+                Err(problem)
+            }
+        }
+    }
+}
+
+/// Reads a refused body without keeping it. Most clients look for an answer only when they have sent all.
+async fn skip(mut body: Body, bytes_max: usize) {
+    let mut left = bytes_max;
+    let all = async {
+        while left > 0
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+        }
+    };
+    let _too_slow = timeout(WAIT_MAX, all).await;
+}
+
+/// Fails if the body has a value. Some clients send `{}` or `null` with every request, which is no value.
+pub(super) async fn expect_empty(body: Body) -> Result<(), Problem> {
+    if body.is_end_stream() {
+        return Ok(());
+    }
+    let read = timeout(TIME_MAX, Limited::new(body, UNWANTED_BYTES_MAX).collect()).await;
+    match read.map(|read| read.map(Collected::to_bytes)) {
+        Ok(Ok(body)) if matches!(body.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
+        Err(_) => Err(Problem::new("too_slow", "the request did not come to its end in a minute")),
+        _ => Err(Problem::invalid("this request takes no body")
+            .hint("give values in the address, as `?name=value`: /openapi.json lists them")),
+    }
+}

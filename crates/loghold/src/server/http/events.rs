@@ -1,0 +1,218 @@
+//! `/v1/events`: a stream of what happens in the hold, as server-sent events.
+//!
+//! Events are numbered, and the last ones are kept, so that a client that reconnects can continue where it
+//! stopped. A new client, or one that was away for too long, gets the whole state first. A client that reads
+//! too slowly gets `resync`, and should then request the state.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use data_manager::Hold;
+use data_manager::data_chunk::{ChunkId, hex_id};
+use data_manager::event::Event;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::chunk_report::milliseconds;
+use crate::path_report::PathReport;
+
+/// The longest silence on a stream. Then an empty event is sent, so that both ends notice a lost connection.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Events that are kept for clients that reconnect, and for those that read slowly.
+const KEPT_MAX: usize = 4096;
+
+/// All event streams.
+#[derive(Debug)]
+pub(super) struct Events {
+    /// The time at which this run of the daemon began. It identifies the run, because the numbers start again
+    /// with each one.
+    pub(super) run: u64,
+    past: watch::Sender<Past>,
+    /// The whole state. It is updated every second while somebody watches.
+    pub(super) overview: watch::Sender<Bytes>,
+}
+
+#[derive(Debug, Default)]
+struct Past {
+    /// The number of the last event.
+    last: u64,
+    kept: VecDeque<Bytes>,
+}
+
+/// The position of an event: `<run>.<number>`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Place {
+    run: u64,
+    number: u64,
+}
+
+impl Place {
+    pub(super) fn parse(text: &str) -> Option<Place> {
+        let (run, number) = text.trim().split_once('.')?;
+        Some(Place { run: run.parse().ok()?, number: number.parse().ok()? })
+    }
+}
+
+impl Events {
+    /// `run` must be different at each start.
+    pub(super) fn new(run: u64) -> Arc<Events> {
+        Arc::new(Events { run, past: watch::Sender::default(), overview: watch::Sender::default() })
+    }
+
+    /// Passes the events of a hold on. If there was another hold before, clients are told to ask for the state.
+    pub(super) fn follow(self: &Arc<Events>, hold: &Hold) -> impl Future<Output = ()> + use<> {
+        let (mut watch, events) = (hold.watch(), Arc::clone(self));
+        if self.past.receiver_count() > 0 || self.past.borrow().last > 0 {
+            self.tell("resync", &json!({ "missed": 0 }));
+        }
+        async move {
+            while let Some(event) = watch.next().await {
+                let (name, data) = described(&event);
+                events.tell(name, &data);
+            }
+        }
+    }
+
+    fn tell(&self, name: &str, data: &impl Serialize) {
+        self.past.send_modify(|past| {
+            past.last += 1;
+            if past.kept.len() == KEPT_MAX {
+                past.kept.pop_front();
+            }
+            past.kept.push_back(written(&format!("id: {}.{}\n", self.run, past.last), name, data));
+        });
+    }
+
+    /// Returns whether anybody watches the whole state.
+    pub(super) fn is_watched(&self) -> bool {
+        self.overview.receiver_count() > 0
+    }
+
+    pub(super) fn show(&self, overview: &impl Serialize) {
+        self.overview.send_replace(written("", "overview", overview));
+    }
+
+    /// Returns a reader of the events after `after`. If some of those events are no longer kept, the whole
+    /// state comes first. `state` writes it after the line with its id.
+    pub(super) fn reader(&self, after: Option<Place>, state: impl FnOnce(&str) -> Bytes) -> Reader {
+        let past = self.past.subscribe();
+        let newest = past.borrow().last;
+        let is_kept = |after: &Place| after.run == self.run && past.borrow().behind(after.number).is_some();
+        let (last, state) = match after.filter(is_kept) {
+            Some(after) => (after.number, None),
+            // Events that happen in the meantime come after the state.
+            None => (newest, Some(state(&format!("id: {}.{newest}\n", self.run)))),
+        };
+        Reader { state, last, past }
+    }
+}
+
+impl Past {
+    /// Returns the events after this number, if all of them are still kept.
+    fn behind(&self, number: u64) -> Option<impl Iterator<Item = &Bytes>> {
+        let missed = usize::try_from(self.last.checked_sub(number)?).ok()?;
+        let known = self.kept.len().checked_sub(missed)?;
+        Some(self.kept.range(known..))
+    }
+}
+
+/// One stream.
+pub(super) struct Reader {
+    /// Sent first.
+    state: Option<Bytes>,
+    /// The number of the last event that was sent.
+    last: u64,
+    past: watch::Receiver<Past>,
+}
+
+impl Reader {
+    pub(super) async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(text) = self.state.take().or_else(|| self.next_event()) {
+                return Some(text);
+            }
+            tokio::select! {
+                happened = self.past.changed() => happened.ok()?,
+                () = tokio::time::sleep(SILENCE_MAX) => return Some(Bytes::from_static(b":\n\n")),
+            }
+        }
+    }
+
+    /// Returns the next event if it has happened already.
+    fn next_event(&mut self) -> Option<Bytes> {
+        let past = self.past.borrow_and_update();
+        let Some(mut behind) = past.behind(self.last) else {
+            let missed = past.last - self.last;
+            self.last = past.last;
+            return Some(written("", "resync", &json!({ "missed": missed })));
+        };
+        let text = behind.next()?.clone();
+        self.last += 1;
+        Some(text)
+    }
+}
+
+/// Returns an event in the format of the stream. The JSON contains no line breaks, which would end the event
+/// early.
+pub(super) fn written(id: &str, name: &str, data: &impl Serialize) -> Bytes {
+    let data = serde_json::to_string(data).unwrap_or_default();
+    format!("{id}event: {name}\ndata: {data}\n\n").into()
+}
+
+fn described(event: &Event) -> (&'static str, Value) {
+    let chunk = |id: &ChunkId| json!({ "id": hex_id(id) });
+    match event {
+        Event::Queued(id) => ("queued", chunk(id)),
+        Event::Started(id) => ("started", chunk(id)),
+        Event::Ready(id) => ("ready", chunk(id)),
+        Event::Failed { id, reason, next_try } => {
+            let next_try = next_try.map(milliseconds);
+            ("failed", json!({ "id": hex_id(id), "reason": reason, "next_try_ms": next_try }))
+        }
+        Event::Hidden(id) => ("hidden", chunk(id)),
+        Event::Removed(id) => ("removed", chunk(id)),
+        Event::Quarantined { id, reason } => ("quarantined", json!({ "id": hex_id(id), "reason": reason })),
+        Event::LeaseEnded(name) => ("lease_ended", json!({ "name": name })),
+        Event::Applied(assignment) => ("applied", json!({ "assignment": assignment })),
+        Event::Paused { data_dir, reason, until_restart } => {
+            let path = json!(PathReport::new(data_dir));
+            ("paused", json!({ "data_dir": path, "reason": reason, "until_restart": until_restart }))
+        }
+        Event::Resumed(data_dir) => ("resumed", json!({ "data_dir": PathReport::new(data_dir) })),
+        Event::Lagged(missed) => ("resync", json!({ "missed": missed })),
+        _ => ("other", Value::Null),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_one_line_of_json_whatever_it_tells() {
+        let event = Event::Failed { id: [1; 32], reason: "a\n\nevent: ready".to_owned(), next_try: None };
+        let (name, data) = described(&event);
+        let text = String::from_utf8(written("id: 7\n", name, &data).to_vec()).unwrap();
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(&lines[..2], ["id: 7", "event: failed"]);
+        assert!(lines[2].starts_with("data: {") && lines[3..] == [""], "{text}");
+    }
+
+    #[test]
+    fn who_comes_back_gets_what_he_has_missed_if_all_of_it_is_known() {
+        let kept = (8..=10).map(|number| Bytes::from(vec![number])).collect();
+        let past = Past { last: 10, kept };
+        let behind = |number| past.behind(number).map(|events| events.map(|text| text[0]).collect());
+        assert_eq!(behind(10), Some(vec![]));
+        assert_eq!(behind(8), Some(vec![9, 10]));
+        assert_eq!(behind(7), Some(vec![8, 9, 10]));
+        assert_eq!(behind(6), None);
+        assert_eq!(behind(11), None, "it is of another run");
+        assert_eq!(Place::parse(" 5.7"), Some(Place { run: 5, number: 7 }));
+        assert_eq!(Place::parse("x"), None);
+    }
+}

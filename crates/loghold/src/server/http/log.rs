@@ -1,0 +1,329 @@
+//! `/v1/log`: translates requests into calls of a stream, for programs that do not use the library.
+
+use axum::body::Body;
+use futures_util::StreamExt;
+use futures_util::stream::unfold;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Method, Response};
+use rtrans::TransId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use streams::{
+    Append, Change, Changed, ConsumerState, Form, Home, Keep, LogState, Read, RecordRef, Start, Stream, Trim,
+    Truncate,
+};
+use tokio::sync::mpsc;
+
+use crate::chunk_report::milliseconds;
+use crate::commands::log::RECORD_BYTES_MAX;
+use crate::exit::Failure;
+use crate::path_report::PathReport;
+use crate::protocol::{Appended, FRAMES, Trimmed};
+use crate::server::http::call::{Call, Client, blocking};
+use crate::server::http::headers::{
+    IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, expect_plain_body, parsed, single,
+};
+use crate::server::http::log_stream::{RUNS_BEHIND_MAX, RecordStream, Wanted};
+use crate::server::http::parameters::{
+    Age, Beginning, Count, Nothing, Record, Rule, Safety, Size, Switch, TypeNo, is_on,
+};
+use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, of_kind};
+use crate::server::token::Scope;
+
+/// The default number of records in an answer that does not follow the log.
+const RECORDS: u64 = 1000;
+
+/// The memory that a record takes besides its bytes, until it is written.
+const RECORD_OVERHEAD: usize = 64;
+
+/// The state of the log. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct LogReport {
+    #[serde(flatten)]
+    path: PathReport,
+    first: Option<u64>,
+    last: Option<u64>,
+    /// The id of the next record. A log has one even if all its records were trimmed.
+    next: u64,
+    pub(super) consumers: Vec<ConsumerReport>,
+    /// The rules of `--keep` that are in effect.
+    keep: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub(super) struct ConsumerReport {
+    pub(super) name: String,
+    /// The last record that the consumer no longer needs.
+    position: Option<u64>,
+    /// The number of records that wait for the consumer.
+    pub(super) lag: u64,
+    /// How long the first of them has waited.
+    pub(super) lag_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Reading {
+    /// The first record, given by its id or its `at`
+    from: Option<Record>,
+    /// Begin after the position of this consumer. A new consumer is created
+    consumer: Option<String>,
+    /// Where a new consumer begins, or a reader without one: `first`, `end`, or a time such as 15m ago
+    start: Option<Beginning>,
+    /// Only records of this type; repeatable
+    #[serde(default, rename = "type")]
+    types: Vec<TypeNo>,
+    /// The most records to return
+    limit: Option<Count>,
+    /// Continue with new records as they arrive
+    follow: Option<Switch>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Appending {
+    /// The type of the records
+    #[serde(rename = "type")]
+    type_no: Option<TypeNo>,
+    /// Answer when the records are safe: `disk` from a power cut (the default), `os` from the end of the program; `memory` means `os`
+    durability: Option<Safety>,
+    /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
+    behind: Option<Record>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Committing {
+    /// The name of the consumer: 1 to 64 of a-z 0-9 . _ -
+    name: String,
+    /// The last record that the consumer no longer needs; 0: none. Give its `at`, which stays correct after a rollback, or its id
+    position: Record,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Leaving {
+    /// The name of the consumer
+    name: String,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Trimming {
+    /// The first record that stays
+    before: Option<Count>,
+    /// Remove records that are older than this, such as 7d
+    older_than: Option<Age>,
+    /// Keep this many of the last records
+    keep_records: Option<Count>,
+    /// Keep about this much of the last records, such as 10GiB, in whole data files
+    keep_bytes: Option<Size>,
+    /// Remove only records that all consumers have seen
+    seen_by_all: Option<Switch>,
+    /// Also remove records that a consumer has not seen
+    force: Option<Switch>,
+    /// Report what would remain, and remove nothing
+    dry_run: Option<Switch>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Truncating {
+    /// The last record that stays; 0 removes all
+    last: Count,
+    /// Also remove records that are sealed
+    force: Option<Switch>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Keeping {
+    /// Records to keep: an age such as 7d, a size such as 10GiB, `unseen` for those that a consumer has not seen, or `all`; repeatable
+    keep: Vec<Rule>,
+}
+
+impl LogReport {
+    pub(super) fn of(stream: &Stream, LogState { first, next, consumers, keep }: LogState) -> LogReport {
+        let consumer = |ConsumerState { status, waits }| ConsumerReport {
+            name: status.name,
+            position: status.position.map(TransId::get),
+            lag: status.lag,
+            lag_ms: waits.map(milliseconds),
+        };
+        let dir = match stream.home() {
+            Home::Dir(dir) => dir.as_path(),
+            Home::Simulated(disk) => disk.root(),
+        };
+        LogReport {
+            path: PathReport::new(dir),
+            first: first.map(TransId::get),
+            last: first.and(next.previous()).map(TransId::get),
+            next: next.get(),
+            consumers: consumers.into_iter().map(consumer).collect(),
+            keep: keep.iter().map(Keep::to_string).collect(),
+        }
+    }
+}
+
+fn stream_of(call: &Call) -> Result<Stream, Problem> {
+    call.now.logs.offered.clone().ok_or_else(Problem::no_log)
+}
+
+fn report(stream: &Stream) -> Result<Json<LogReport>, Problem> {
+    Ok(Json(LogReport::of(stream, stream.state(usize::MAX)?)))
+}
+
+pub(super) fn state(call: &Call, _: Nothing) -> Result<Json<LogReport>, Problem> {
+    report(&stream_of(call)?)
+}
+
+pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>, Problem> {
+    let start = match (reading.from, reading.start) {
+        (Some(_), Some(_)) => return Err(Problem::contradiction("from", "start")),
+        (Some(Record(from)), None) => Start::Record(from),
+        (None, start) => start.map_or(Start::First, |start| start.0),
+    };
+    let read = Read {
+        after: parsed(&call.headers, LAST_EVENT_ID, RecordRef::parse)?,
+        consumer: reading.consumer,
+        start,
+    };
+    let follows = is_on(reading.follow.as_ref());
+    let wanted = Wanted {
+        types: reading.types.iter().map(|kind| kind.0).collect(),
+        records_max: reading.limit.map_or(if follows { u64::MAX } else { RECORDS }, |limit| limit.0),
+        follows,
+        as_events: accepts(&call.headers, EVENTS),
+    };
+    let (stream, daemon) = (stream_of(&call)?, &call.api.daemon);
+    let place = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
+    // A new consumer keeps the log from being trimmed, which a request that only looks must not do.
+    if let Some(name) = read.consumer.as_ref().filter(|_| call.method == Method::GET)
+        && stream.change(Change::Join(name.clone(), start)).await? == Changed::Done
+    {
+        daemon.notes().say(&format!(
+            "the log {} has the new consumer {name}, and keeps its records for it",
+            stream.home()
+        ));
+    }
+    let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
+    let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
+    let (follow, rollback) = blocking(move || Ok(stream.read(&read)?)).await?;
+    tokio::task::spawn_blocking(move || {
+        RecordStream::new(follow, wanted, sender).send(rollback.as_ref(), &running);
+        drop(place);
+    });
+    let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
+    Ok(of_kind(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
+}
+
+pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
+    let (stream, Call { api, headers, body, client, .. }) = (stream_of(&call), call);
+    expect_plain_body(&headers)?;
+    let (form, key, stream) =
+        (form_of(&headers)?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned), stream?);
+    let bytes_max = match client {
+        Client::OwnUser => 2 * RECORD_BYTES_MAX,
+        // Clients at the network address may send less, because the body is kept in memory.
+        Client::Anybody => rtrans::Options::default().record_bytes_max,
+    };
+    let (body, mut share) = api.bodies.read(&headers, body, bytes_max as usize).await?;
+    let append = Append {
+        type_no: appending.type_no.map_or(0, |kind| kind.0),
+        level: appending.durability.map(|level| level.0).unwrap_or_default().into(),
+        behind: appending.behind.map(|behind| behind.0),
+        form,
+        key,
+        body,
+    };
+    api.bodies.grow(&mut share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
+    match stream.change(Change::Append(append)).await? {
+        Changed::Appended(appended) => Ok(Created(appended.into())),
+        _ => Err(streams::Error::Interrupted.into()),
+    }
+}
+
+pub(super) async fn commit(
+    call: Call,
+    Committing { name, position }: Committing,
+) -> Result<Json<LogReport>, Problem> {
+    let stream = stream_of(&call)?;
+    // A trim would remove what a sealer or a relay skips.
+    if let Err(refusal) = call.expect(Scope::Administer) {
+        let (stream, name) = (stream.clone(), name.clone());
+        blocking(move || if stream.is_own_consumer(&name) { Err(refusal) } else { Ok(()) }).await?;
+    }
+    stream.change(Change::Commit(name.clone(), position.0)).await?;
+    blocking(move || Ok(Json(LogReport::of(&stream, stream.state_of(&name)?)))).await
+}
+
+pub(super) async fn leave(call: Call, Leaving { name }: Leaving) -> Result<Json<LogReport>, Problem> {
+    let stream = stream_of(&call)?;
+    stream.change(Change::Leave(name)).await?;
+    blocking(move || report(&stream)).await
+}
+
+pub(super) async fn keep(call: Call, Keeping { keep }: Keeping) -> Result<Json<LogReport>, Problem> {
+    let keep: Vec<Keep> = keep.into_iter().map(|rule| rule.0).collect();
+    if let Some(bound) = keep.iter().find(|rule| !rule.is_all()).filter(|_| keep.iter().any(Keep::is_all)) {
+        return Err(Problem::contradiction("keep=all", &format!("keep={bound}")));
+    }
+    let stream = stream_of(&call)?;
+    stream.change(Change::Keep(keep)).await?;
+    blocking(move || report(&stream)).await
+}
+
+pub(super) async fn trim(call: Call, trimming: Trimming) -> Result<Json<Trimmed>, Problem> {
+    let trim = Trim {
+        before: trimming.before.map(|before| before.0),
+        older_than: trimming.older_than.map(|age| age.0),
+        keep_records: trimming.keep_records.map(|records| records.0),
+        keep_bytes: trimming.keep_bytes.map(|bytes| bytes.0),
+        seen_by_all: is_on(trimming.seen_by_all.as_ref()),
+        force: is_on(trimming.force.as_ref()),
+        dry_run: is_on(trimming.dry_run.as_ref()),
+    };
+    if !trim.is_bounded() && !trim.seen_by_all {
+        let bounds = "before, older-than, keep-records, keep-bytes, seen-by-all";
+        return Err(Problem::invalid(format!("say what is to stay, by one of {bounds}")));
+    }
+    if trim.seen_by_all && trim.force {
+        return Err(Problem::contradiction("seen-by-all", "force"));
+    }
+    let stream = stream_of(&call)?;
+    trimmed(stream.change(Change::Trim(trim)).await)
+}
+
+pub(super) async fn truncate(
+    call: Call,
+    Truncating { last, force }: Truncating,
+) -> Result<Json<Trimmed>, Problem> {
+    let stream = stream_of(&call)?;
+    trimmed(stream.change(Change::Truncate(Truncate { after: last.0, force: is_on(force.as_ref()) })).await)
+}
+
+fn trimmed(changed: Result<Changed, streams::Error>) -> Result<Json<Trimmed>, Problem> {
+    match changed {
+        Ok(Changed::Trimmed(trimmed)) => Ok(Json(trimmed.into())),
+        Ok(_) => Err(streams::Error::Interrupted.into()),
+        // These calls have the codes of their commands.
+        Err(error @ streams::Error::Log(_)) => Err(Failure::of_truncate(error).into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns how the body is divided into records, by its media type. Several names for JSON lines are in use.
+fn form_of(headers: &HeaderMap) -> Result<Form, Problem> {
+    // Clients empty this header to keep their library from choosing a type.
+    if headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty) {
+        return Ok(Form::Whole);
+    }
+    let given = single(headers, CONTENT_TYPE.as_str())?.unwrap_or_default().to_ascii_lowercase();
+    let (kind, parameters) = given.split_once(';').unwrap_or((&given, ""));
+    let name = kind.trim().strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
+    match name {
+        Some("ndjson" | "jsonl" | "jsonlines" | "json-lines") => {
+            // A line feed has several bytes in these encodings, so records would be cut within a character.
+            if ["utf-16", "utf-32"].iter().any(|wide| parameters.contains(wide)) {
+                return Err(Problem::new("unsupported", format!("{given:?}: send lines in UTF-8")));
+            }
+            Ok(Form::Lines)
+        }
+        _ if kind.trim() == FRAMES => Ok(Form::Frames),
+        _ => Ok(Form::Whole),
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads the log for a program, and sends it the records as lines of JSON or as server-sent events.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rtrans::{Error, Follow, Record};
+use serde::Serialize;
+use tokio::sync::{mpsc, watch};
+
+use crate::commands::log::records_out::{RecordReport, report};
+use crate::server::http::events::written;
+use crate::server::http::reply::Problem;
+
+/// Records are sent together when they reach this size, or when no further record is available yet.
+const RUN_BYTES: usize = 64 << 10;
+
+/// How many sends may wait for one reader.
+pub(super) const RUNS_BEHIND_MAX: usize = 4;
+
+/// How often the server checks whether a waiting reader is still connected.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// After this many checks without a record, a blank line is sent.
+const LOOKS_IN_SILENCE: u32 = 15;
+
+/// Which records are wanted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) types: Vec<u32>,
+    pub(super) records_max: u64,
+    /// Continues with new records as they arrive.
+    pub(super) follows: bool,
+    /// Sends server-sent events rather than lines.
+    pub(super) as_events: bool,
+}
+
+/// Sends records to one reader.
+#[derive(Debug)]
+pub(super) struct RecordStream {
+    reading: Wanted,
+    follow: Follow,
+    /// How many records may still be sent.
+    left: u64,
+    /// What was collected, and not sent yet.
+    run: Vec<u8>,
+    to: mpsc::Sender<Bytes>,
+}
+
+/// A record as it is sent.
+#[derive(Debug, Serialize)]
+struct Sent<'a> {
+    #[serde(flatten)]
+    record: RecordReport<'a>,
+    /// The record's place. It stays unique even if the id is given again after a rollback.
+    at: String,
+}
+
+impl RecordStream {
+    pub(super) fn new(follow: Follow, reading: Wanted, to: mpsc::Sender<Bytes>) -> RecordStream {
+        RecordStream { left: reading.records_max, reading, follow, run: Vec::new(), to }
+    }
+
+    /// Sends records until there are no more, the reader disconnects, or the server ends. A rollback of the record
+    /// that the reader has named comes first. Blocks the thread.
+    pub(super) fn send(mut self, rollback: Option<&Error>, running: &watch::Receiver<()>) {
+        if rollback.is_some_and(|rollback| !self.tell(rollback)) {
+            return;
+        }
+        let mut looks = 0;
+        while self.left > 0 {
+            let next = match self.follow.next_within(Duration::ZERO) {
+                Ok(None) => {
+                    let is_listening = self.flush() && running.has_changed().is_ok();
+                    if !self.reading.follows || !is_listening {
+                        return;
+                    }
+                    self.follow.next_within(LOOK_EVERY)
+                }
+                next => next,
+            };
+            looks = if matches!(next, Ok(None)) { looks + 1 } else { 0 };
+            let goes_on = match next {
+                Ok(None) if looks % LOOKS_IN_SILENCE == LOOKS_IN_SILENCE - 1 => self.ping(),
+                Ok(None) => true,
+                Ok(Some(record)) => self.add(&record),
+                Err(error) => self.tell(&error) && self.can_continue(&error),
+            };
+            if !goes_on {
+                return;
+            }
+        }
+        self.flush();
+    }
+
+    /// Returns whether the reader can continue after this error. If so, the error is reported only once.
+    fn can_continue(&self, error: &Error) -> bool {
+        let is_told = matches!(error, Error::RolledBack { .. } | Error::Trimmed { .. } | Error::Corrupt(_));
+        is_told && self.follow.position().is_some()
+    }
+
+    /// Sends what was collected. Returns whether the reader is still connected, as the other methods do.
+    fn flush(&mut self) -> bool {
+        let run = std::mem::take(&mut self.run);
+        if run.is_empty() { !self.to.is_closed() } else { self.to.blocking_send(run.into()).is_ok() }
+    }
+
+    fn add(&mut self, record: &Record) -> bool {
+        if !self.reading.types.is_empty() && !self.reading.types.contains(&record.type_no.0) {
+            return true;
+        }
+        self.left -= 1;
+        let sent = Sent { record: report(record), at: self.follow.place(record.id).to_string() };
+        if self.reading.as_events {
+            self.run.extend(written(&format!("id: {}\n", sent.at), "record", &sent));
+        } else {
+            self.add_line(&sent);
+        }
+        self.run.len() < RUN_BYTES || self.flush()
+    }
+
+    /// Sends an error in place of the records that it concerns.
+    fn tell(&mut self, error: &Error) -> bool {
+        let problem = Problem::from(error.clone());
+        if self.reading.as_events {
+            self.run.extend(written("", "problem", &problem));
+        } else {
+            self.add_line(&serde_json::json!({ "problem": problem }));
+        }
+        self.flush()
+    }
+
+    fn add_line(&mut self, value: &impl Serialize) {
+        // Writing to memory cannot fail.
+        let _cannot_fail = serde_json::to_writer(&mut self.run, value);
+        self.run.push(b'\n');
+    }
+
+    fn ping(&mut self) -> bool {
+        let blank: &[u8] = if self.reading.as_events { b":\n\n" } else { b"\n" };
+        self.run.extend_from_slice(blank);
+        self.flush()
+    }
+}

@@ -1,0 +1,378 @@
+//! `/metrics`: the counters of the hold, the cache, the log and the fleet, in the `OpenMetrics` format.
+//! Labels have few values, so there is none for each chunk.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::fmt;
+use std::time::Duration;
+
+use axum::body::Body;
+use data_manager::status::{DataDirStatus, SourceStatus, Totals};
+use fleet::Outlook;
+use http_server::Times;
+use hyper::Response;
+use object_cache::Counters;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::{Registry, Unit};
+use s3_endpoint::Endpoint;
+use streams::{Backlog, Stream};
+
+use crate::health::trouble::CODES;
+use crate::server::http::api::Api;
+use crate::server::http::call::Call;
+use crate::server::http::headers::accepts;
+use crate::server::http::log::{ConsumerReport, LogReport};
+use crate::server::http::parameters::Nothing;
+use crate::server::http::process::Process;
+use crate::server::http::reply::{OPEN_METRICS, PLAIN_METRICS, Problem, text};
+use crate::server::jobs::FollowerLag;
+
+/// The most consumers that have a value of their own.
+const CONSUMERS_MAX: usize = 100;
+
+/// Microseconds in a second.
+const MICROS: f64 = 1e6;
+
+/// The most sources that have a value of their own.
+const SOURCES_MAX: usize = 64;
+
+pub(super) const BYTES: Option<&Unit> = Some(&Unit::Bytes);
+pub(super) const SECONDS: Option<&Unit> = Some(&Unit::Seconds);
+
+/// All values, as they were at one moment.
+#[derive(Debug, Default)]
+pub(super) struct Snapshot {
+    pub(super) totals: Totals,
+    pub(super) dirs: Vec<DataDirStatus>,
+    pub(super) sources: Vec<SourceStatus>,
+    pub(super) leases: usize,
+    pub(super) cache: Option<Counters>,
+    pub(super) log: Option<Box<rtrans::Metrics>>,
+    pub(super) log_free_bytes: Option<u64>,
+    pub(super) consumers: Vec<ConsumerReport>,
+    /// What engines connect to.
+    pub(super) endpoint: Option<Endpoint>,
+    /// The response times of the operators' address.
+    pub(super) http_times: Times,
+    /// The codes of all current conditions.
+    pub(super) conditions: Vec<Cow<'static, str>>,
+    pub(super) from_memory: u64,
+    pub(super) sealers: Vec<Backlog>,
+    pub(super) appends_refused: Option<u64>,
+    /// The bytes of the files of snapshots: in memory, and on the disk.
+    pub(super) scratch: [u64; 2],
+    pub(super) catalog_answers: [u64; 3],
+    pub(super) followers: Vec<FollowerLag>,
+    /// The fleet that this worker belongs to.
+    pub(super) fleet: Option<Outlook>,
+}
+
+pub(super) fn metrics(call: &Call, _: Nothing) -> Result<Response<Body>, Problem> {
+    let mut shown = String::new();
+    prometheus_client::encoding::text::encode(&mut shown, &Snapshot::of(&call.api).registry())
+        .map_err(|error| Problem::new("error", error.to_string()))?;
+    let accepts_open = accepts(&call.headers, "application/openmetrics-text");
+    Ok(if accepts_open { text(OPEN_METRICS, shown) } else { text(PLAIN_METRICS, plain(&shown)) })
+}
+
+impl Snapshot {
+    fn of(api: &Api) -> Snapshot {
+        let (daemon, now) = (&api.daemon, api.daemon.now());
+        let (hold, log, engines) = (&now.worker.hold, now.logs.offered.as_ref(), &now.engines);
+        let consumers =
+            log.and_then(|log| Some(LogReport::of(log, log.state(CONSUMERS_MAX).ok()?).consumers));
+        let scratch = daemon.streams.objects().scratch();
+        let mut sealers: Vec<Backlog> =
+            daemon.streams.all().iter().flat_map(|(_, stream)| stream.backlogs()).collect();
+        // Two plans may give their datasets one name, and a metric has one value for each.
+        sealers.sort_by(|one, other| (&one.dataset, other.records).cmp(&(&other.dataset, one.records)));
+        sealers.dedup_by(|one, other| one.dataset == other.dataset);
+        Snapshot {
+            totals: hold.totals(),
+            dirs: hold.data_dirs(),
+            sources: hold.sources(),
+            leases: hold.leases().len(),
+            cache: engines.cache().map(|(cache, _)| cache.counters()),
+            log: log.and_then(Stream::metrics).map(Box::new),
+            log_free_bytes: log.and_then(|log| log.home().free_bytes()),
+            consumers: consumers.unwrap_or_default(),
+            endpoint: engines.cache().map(|_| engines.endpoint.clone()),
+            http_times: api.server.times(),
+            conditions: daemon.health.troubles(hold).into_iter().map(|trouble| trouble.code).collect(),
+            from_memory: engines.answers_from_memory(),
+            sealers,
+            appends_refused: log.map(Stream::appends_refused),
+            scratch: [scratch.memory_bytes(), scratch.disk_bytes()],
+            catalog_answers: api.rest.answers(),
+            followers: daemon.jobs().iter().filter_map(|job| job.lag()).collect(),
+            fleet: daemon.health.fleet.outlook(),
+        }
+    }
+
+    pub(super) fn registry(self) -> Registry {
+        let mut registry = Registry::default();
+        registry.sub_registry_with_prefix("loghold").register_collector(Box::new(self));
+        registry.sub_registry_with_prefix("process").register_collector(Box::new(Process));
+        registry
+    }
+}
+
+/// Converts the metrics to the text format that preceded `OpenMetrics`. There, a counter's description uses
+/// its whole name, and there are fewer types.
+fn plain(open: &str) -> String {
+    let lines = open.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let types: HashMap<&str, &str> = lines.collect();
+    let mut plain = String::new();
+    for line in open.lines() {
+        let described = line.strip_prefix("# ").and_then(|line| line.split_once(' '));
+        let line = match described.map(|(what, rest)| (what, rest.split_once(' ').unwrap_or((rest, "")))) {
+            None if line == "# EOF" => continue,
+            Some(("UNIT", _)) => continue,
+            Some((what @ ("HELP" | "TYPE"), (name, rest))) => {
+                let (end, rest) = match (types.get(name), what) {
+                    (Some(&"counter"), _) => ("_total", rest),
+                    (Some(&"info"), "TYPE") => ("_info", "gauge"),
+                    (Some(&"info"), _) => ("_info", rest),
+                    _ => ("", rest),
+                };
+                format!("# {what} {name}{end} {rest}")
+            }
+            _ => line.to_owned(),
+        };
+        plain.extend([line.as_str(), "\n"]);
+    }
+    plain
+}
+
+/// A metric without labels: its name, its description, its unit and its value.
+pub(super) type Metric<'a> = (&'a str, &'a str, Option<&'a Unit>, &'a dyn EncodeMetric);
+
+pub(super) struct Writer<'a>(pub(super) DescriptorEncoder<'a>);
+
+fn count(value: u64) -> ConstCounter<u64> {
+    ConstCounter::new(value)
+}
+
+pub(super) fn gauge(value: u64) -> ConstGauge<i64> {
+    ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+impl Writer<'_> {
+    pub(super) fn write(&mut self, metrics: &[Metric<'_>]) -> fmt::Result {
+        metrics.iter().try_for_each(|(name, help, unit, value)| {
+            value.encode(self.0.encode_descriptor(name, help, *unit, value.metric_type())?)
+        })
+    }
+
+    /// Writes a gauge with several values, each with its own value of the label.
+    fn gauges(
+        &mut self,
+        (name, help, unit): (&str, &str, Option<&Unit>),
+        label: &str,
+        values: impl IntoIterator<Item = (impl AsRef<str>, u64)>,
+    ) -> fmt::Result {
+        let mut metric = self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
+        values.into_iter().try_for_each(|(value_of, value)| {
+            gauge(value).encode(metric.encode_family(&[(label, value_of.as_ref())])?)
+        })
+    }
+
+    /// Writes a histogram. `by_time` has the counts by powers of two, in microseconds.
+    fn times(&mut self, name: &str, help: &str, by_time: &[u64], micros: u64) -> fmt::Result {
+        let bounds = (0..31).map(|power| f64::from(1_u32 << power) / MICROS);
+        let bounds = bounds.take(by_time.len().saturating_sub(1)).chain([f64::INFINITY]);
+        let buckets: Vec<(f64, u64)> = bounds.zip(by_time.iter().copied()).collect();
+        let mut metric = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
+        let seconds = Duration::from_micros(micros).as_secs_f64();
+        metric.encode_histogram::<NoLabelSet>(seconds, by_time.iter().sum(), &buckets, None)
+    }
+}
+
+impl Collector for Snapshot {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut writer = Writer(encoder);
+        let current = |code: &str| self.conditions.iter().filter(|known| **known == code).count() as u64;
+        let conditions = CODES.iter().map(|(code, _)| (code, current(code)));
+        writer.gauges(("condition", "Current problems, by code", None), "code", conditions)?;
+        self.write_hold(&mut writer)?;
+        self.write_disks(&mut writer)?;
+        self.write_fleet(&mut writer)?;
+        self.write_served(&mut writer)?;
+        self.write_lags(&mut writer)
+    }
+}
+
+impl Snapshot {
+    fn write_hold(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let totals = &self.totals;
+        let mut build =
+            writer.0.encode_descriptor("build", "The version of the program", None, MetricType::Info)?;
+        build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;
+        let states = [
+            ("ready", totals.ready),
+            ("queued", totals.queued),
+            ("staging", totals.staging),
+            ("failed", totals.failed),
+            ("away", totals.away),
+            ("retired", totals.retired),
+            ("removing", totals.removing),
+        ];
+        writer.gauges(("chunks", "Chunks by state", None), "state", states)?;
+        let sum = |value: fn(&SourceStatus) -> u64| self.sources.iter().map(value).sum();
+        let resting = "Sources that get no requests for now, because they failed";
+        let resting_now = sum(|source| source.closed_for.is_some().into());
+        writer.write(&[
+            ("chunk", "Bytes of chunks that can be read", BYTES, &gauge(totals.ready_bytes)),
+            ("fetched", "Bytes received from sources", BYTES, &count(totals.fetched_bytes)),
+            ("chunks_published", "Chunks that arrived", None, &count(totals.published)),
+            ("chunks_removed", "Chunks that were removed", None, &count(totals.removed)),
+            ("chunks_damaged", "Chunks that were found damaged", None, &count(totals.damaged)),
+            ("download_failures", "Failed attempts to download", None, &count(totals.failures)),
+            ("panics", "Tasks that crashed because of a bug in the program", None, &count(totals.panics)),
+            ("requests_open", "Open requests to sources", None, &gauge(totals.connections)),
+            ("requests", "Requests to sources that succeeded", None, &count(sum(|one| one.successes))),
+            ("request_failures", "Requests to sources that failed", None, &count(sum(|one| one.failures))),
+            ("sources_resting", resting, None, &gauge(resting_now)),
+        ])?;
+        let sources = self.sources.iter().take(SOURCES_MAX);
+        let ago = sources.filter_map(|one| Some((&one.source, one.answered_ago?.as_secs())));
+        writer.gauges(("source_answered", "Time since a source last answered", SECONDS), "source", ago)?;
+        writer.write(&[("leases", "Active leases", None, &gauge(self.leases as u64))])
+    }
+
+    fn write_disks(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let dirs = |value: fn(&DataDirStatus) -> u64| {
+            self.dirs.iter().map(move |dir| (dir.path.to_string_lossy(), value(dir)))
+        };
+        let help = "Free bytes on the disk of a data directory";
+        writer.gauges(("disk_free", help, BYTES), "path", dirs(|dir| dir.free_bytes))?;
+        let help = "Bytes of chunks in a data directory";
+        writer.gauges(("disk_chunk", help, BYTES), "path", dirs(|dir| dir.ready_bytes))?;
+        let help = "Bytes that downloads leave free on the disk of a data directory";
+        writer.gauges(("disk_kept_free", help, BYTES), "path", dirs(|dir| dir.kept_free_bytes))?;
+        let help = "1 if downloads into a data directory are paused, otherwise 0";
+        writer.gauges(("disk_paused", help, None), "path", dirs(|dir| dir.paused.is_some().into()))
+    }
+
+    /// Writes how many records wait for each consumer, sealer and follower, and for how long.
+    fn write_lags(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let consumers = self.consumers.iter();
+        let help =
+            "Records that wait for a consumer; if there are many consumers, only for those with the most";
+        let lags = consumers.clone().map(|one| (&one.name, one.lag));
+        writer.gauges(("log_consumer_lag", help, None), "consumer", lags)?;
+        let help = "How long the oldest unread record has waited for a consumer";
+        let waits = consumers.map(|one| (&one.name, one.lag_ms.unwrap_or_default() / 1000));
+        writer.gauges(("log_consumer_wait", help, SECONDS), "consumer", waits)?;
+        let sealers = self.sealers.iter();
+        let lags = sealers.clone().map(|one| (&one.dataset, one.records));
+        writer.gauges(("sealer_lag", "Records that wait for a sealer", None), "dataset", lags)?;
+        let help = "How long the oldest unsealed record has waited for a sealer";
+        let waits = sealers.clone().map(|one| (&one.dataset, one.waits.as_secs()));
+        writer.gauges(("sealer_wait", help, SECONDS), "dataset", waits)?;
+        let rejected = sealers.map(|one| (&one.dataset, one.rejected));
+        writer.gauges(
+            ("records_rejected", "Records of a dataset that fit no table", None),
+            "dataset",
+            rejected,
+        )?;
+        let help = "Bytes of the files that only this process has: of unsealed records, and of snapshots";
+        writer.gauges(
+            ("snapshot", help, BYTES),
+            "place",
+            ["memory", "disk"].into_iter().zip(self.scratch),
+        )?;
+        let followers = self.followers.iter();
+        let help = "Records that are sealed in a store, but not yet downloaded by its follower";
+        let lags = followers.clone().map(|(store, lag)| (store, lag.records));
+        writer.gauges(("follower_lag", help, None), "store", lags)?;
+        let help = "How long sealed records have been missing at a follower";
+        let waits = followers.clone().map(|(store, lag)| (store, lag.lasts.as_secs()));
+        writer.gauges(("follower_wait", help, SECONDS), "store", waits)?;
+        let help = "Time since a store last answered its follower";
+        let ago = followers.map(|(store, lag)| (store, lag.answered_ago.as_secs()));
+        writer.gauges(("follower_store_answered", help, SECONDS), "store", ago)
+    }
+
+    /// Writes the state of the fleet. Every worker reports the same values, so a dashboard has to take the
+    /// largest, not the sum.
+    fn write_fleet(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let Some(Outlook { survey, quiet_for, .. }) = &self.fleet else { return Ok(()) };
+        let here = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
+        let states = [("here", here), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
+        writer.gauges(("fleet_workers", "Workers of the fleet by state", None), "state", states)?;
+        let missing = "Copies of chunks that no reachable worker has";
+        let sharing = "Copies in the same rack as another copy of their chunk, although there are more racks";
+        let quiet = "Time since a planner last looked at the fleet";
+        writer.write(&[
+            ("fleet_copies_missing", missing, None, &gauge(survey.copies_missing)),
+            ("fleet_copies_sharing", sharing, None, &gauge(survey.copies_sharing)),
+            ("fleet_planner_quiet", quiet, SECONDS, &gauge(quiet_for.as_secs())),
+        ])
+    }
+
+    /// Writes what engines and programs were served.
+    fn write_served(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        if let Some(cache) = &self.cache {
+            let local = "Bytes that engines were sent from local disks";
+            let source = "Bytes that were downloaded from buckets";
+            let from_memory =
+                "Requests that were answered from earlier answers, while a bucket did not answer";
+            writer.write(&[
+                ("cache", "Bytes of objects in the cache", BYTES, &gauge(cache.held_bytes)),
+                ("cache_local", local, BYTES, &count(cache.local_bytes)),
+                ("cache_source", source, BYTES, &count(cache.source_bytes)),
+                ("answers_from_memory", from_memory, None, &count(self.from_memory)),
+            ])?;
+        }
+        if let Some(endpoint) = &self.endpoint {
+            let help = "Answers to engines, by bucket and class of status";
+            let mut metric = writer.0.encode_descriptor("s3_answers", help, None, MetricType::Counter)?;
+            for (bucket, counts) in endpoint.answers().read() {
+                for (class, answered) in ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
+                    let labels = [("bucket", bucket), ("status", class)];
+                    count(answered).encode(metric.encode_family(&labels)?)?;
+                }
+            }
+        }
+        if self.endpoint.is_some() {
+            let help = "Answers of the catalog, by class of status";
+            let mut metric =
+                writer.0.encode_descriptor("catalog_answers", help, None, MetricType::Counter)?;
+            for (class, answered) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_answers) {
+                count(answered).encode(metric.encode_family(&[("status", class)])?)?;
+            }
+        }
+        if let Some(refused) = self.appends_refused {
+            writer.write(&[(
+                "log_appends_refused",
+                "Appends that the log has not taken",
+                None,
+                &count(refused),
+            )])?;
+        }
+        let of_engines = self.endpoint.iter().map(|endpoint| ("s3_answer", endpoint.times()));
+        for (name, times) in of_engines.chain([("http_answer", self.http_times.clone())]) {
+            let (by_time, micros) = times.read();
+            writer.times(name, "Time until an answer begins", &by_time, micros)?;
+        }
+        if let Some(free) = self.log_free_bytes {
+            writer.write(&[("log_disk_free", "Free bytes on the disk of the log", BYTES, &gauge(free))])?;
+        }
+        if let Some(log) = &self.log {
+            writer.write(&[
+                ("log_records", "Records that were appended", None, &count(log.records)),
+                ("log", "Bytes of records that were appended", BYTES, &count(log.bytes)),
+            ])?;
+            let help = "Duration of a sync to the disk";
+            writer.times("log_sync", help, &log.syncs_by_time, log.sync_micros)?;
+            let help = "Delay from the end of a sync until a waiting thread continues";
+            writer.times("log_wake", help, &log.wakes_by_time, log.wake_micros)?;
+        }
+        Ok(())
+    }
+}

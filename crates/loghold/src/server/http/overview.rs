@@ -1,0 +1,210 @@
+//! Answers the calls about the daemon as a whole. The fields of the JSON are an interface.
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use futures_util::StreamExt;
+use futures_util::stream::{select, unfold};
+use host::locked;
+use hyper::Response;
+use s3_endpoint::Endpoint;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use streams::Output;
+
+use crate::commands::lease::LeaseReport;
+use crate::commands::sealing::why::{WhyReport, report_on};
+use crate::commands::status::report::StatusReport;
+use crate::exit::{Failure, Outcome};
+use crate::server::http::api::{Api, unix_ms};
+use crate::server::http::call::Call;
+use crate::server::http::events::{Place, written};
+use crate::server::http::headers::{LAST_EVENT_ID, parsed};
+use crate::server::http::history::{History, Sample};
+use crate::server::http::log::LogReport;
+use crate::server::http::parameters::{Nothing, Switch, is_on};
+use crate::server::http::reply::{EVENTS, Json, Problem, of_kind};
+use crate::server::jobs::{JobReport, shown_without_secrets};
+use crate::stop_signal::end_of;
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Sealing {
+    /// One entry for each sealer that runs inside `serve`.
+    sealing: Vec<SealingOf>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct SealingOf {
+    state: Option<WhyReport>,
+    /// Why the state is not known.
+    problem: Option<String>,
+}
+
+/// Everything that the status page shows. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Overview {
+    version: &'static str,
+    /// When the program was started.
+    began_unix_ms: u64,
+    unix_ms: u64,
+    status: StatusReport,
+    /// Bytes of chunks that were downloaded from sources since the start.
+    fetched_bytes: u64,
+    /// For each data directory, the time until its disk is full if it continues to fill as in the last hour;
+    /// null if it does not fill.
+    full_in_ms: Vec<Option<u64>>,
+    cache: Option<CacheReport>,
+    /// Counts of the responses to engines since the start.
+    buckets: Vec<BucketReport>,
+    leases: Vec<LeaseReport>,
+    log: Option<LogReport>,
+    /// Commands that run inside `serve`.
+    jobs: Vec<JobReport>,
+}
+
+/// The responses to requests for a bucket, by result.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct BucketReport {
+    name: String,
+    answered: u64,
+    /// Requests with a mistake of the client, such as for an object that does not exist.
+    refused: u64,
+    failed: u64,
+}
+
+impl BucketReport {
+    fn of(endpoint: &Endpoint) -> Vec<BucketReport> {
+        let report = |(name, [found, unchanged, refused, failed]): (&str, [u64; 4])| BucketReport {
+            name: name.to_owned(),
+            answered: found + unchanged,
+            refused,
+            failed,
+        };
+        endpoint.answers().read().map(report).collect()
+    }
+}
+
+/// The cache of objects that engines read from buckets.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct CacheReport {
+    /// Bytes in the cache.
+    held_bytes: u64,
+    /// The most bytes that the cache may have.
+    held_bytes_max: u64,
+    /// Bytes that engines were sent from local disks since the start.
+    local_bytes: u64,
+    /// Bytes that were downloaded from buckets since the start.
+    source_bytes: u64,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Following {
+    /// Send the whole state, as in `/v1/overview`, once a second
+    overview: Option<Switch>,
+}
+
+pub(super) fn description(call: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
+    Ok(Json(call.api.description.clone()))
+}
+
+pub(super) fn status(call: &Call, _: Nothing) -> Result<Json<StatusReport>, Problem> {
+    Ok(Json(StatusReport::of(&call.now.worker.hold, &call.api.daemon.health)))
+}
+
+pub(super) fn whole(call: &Call, _: Nothing) -> Result<Json<Overview>, Problem> {
+    Ok(Json(overview(&call.api)))
+}
+
+pub(super) fn history(call: &Call, _: Nothing) -> Result<Json<History>, Problem> {
+    Ok(Json(locked(&call.api.history).clone()))
+}
+
+pub(super) fn sealing(call: &Call, _: Nothing) -> Result<Json<Sealing>, Problem> {
+    let why = |output: &Output| -> Outcome<WhyReport> {
+        let (plan, store, log) = output.parts()?;
+        report_on(&plan, &log, &store)
+    };
+    let of_all = call.now.logs.sealers.iter().map(|(_, output)| match why(output) {
+        Ok(state) => SealingOf { state: Some(state), problem: None },
+        Err(failure) => SealingOf { state: None, problem: Some(failure.message) },
+    });
+    Ok(Json(Sealing { sealing: of_all.collect() }))
+}
+
+pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>, Problem> {
+    let (api, with_overview) = (&call.api, is_on(following.overview.as_ref()));
+    let after = parsed(&call.headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
+    let place = api.streams.take()?;
+    let state = |id: &str| {
+        if with_overview {
+            written(id, "overview", &overview(api))
+        } else {
+            written(id, "status", &StatusReport::of(&call.now.worker.hold, &api.daemon.health))
+        }
+    };
+    let overviews = with_overview.then(|| api.events.overview.subscribe());
+    let reader = api.events.reader(after, state);
+    let events = unfold((reader, place), |(mut reader, place)| async {
+        Some((reader.next().await?, (reader, place)))
+    });
+    let overviews = unfold(overviews, |overviews| async {
+        let mut overviews = overviews?;
+        overviews.changed().await.ok()?;
+        let text = overviews.borrow_and_update().clone();
+        Some((text, Some(overviews)))
+    });
+    let events = select(events, overviews).take_until(end_of(api.daemon.running()));
+    Ok(of_kind(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
+}
+
+pub(super) fn overview(api: &Api) -> Overview {
+    let now = api.daemon.now();
+    let hold = &now.worker.hold;
+    let (status, floor) = (StatusReport::of(hold, &api.daemon.health), hold.limits().free_bytes_min);
+    let cache = now.engines.cache().map(|(cache, held_bytes_max)| {
+        let counters = cache.counters();
+        CacheReport {
+            held_bytes: counters.held_bytes,
+            held_bytes_max,
+            local_bytes: counters.local_bytes,
+            source_bytes: counters.source_bytes,
+        }
+    });
+    let sealers = now.logs.sealers.iter().map(|(job, output)| JobReport {
+        command: shown_without_secrets(&job.shown),
+        failed_with: output.sealer_failure().map(|error| Failure::from(error).exit as u8),
+    });
+    let full_in_ms =
+        (0..status.data_dirs.len()).map(|disk| locked(&api.history).full_in_ms(disk, floor)).collect();
+    Overview {
+        version: env!("CARGO_PKG_VERSION"),
+        began_unix_ms: api.events.run,
+        unix_ms: unix_ms(),
+        buckets: BucketReport::of(&now.engines.endpoint),
+        full_in_ms,
+        status,
+        fetched_bytes: hold.totals().fetched_bytes,
+        cache,
+        leases: hold.leases().iter().map(LeaseReport::new).collect(),
+        // `/v1/log` reports why a log cannot be read.
+        log: now
+            .logs
+            .offered
+            .as_ref()
+            .and_then(|stream| Some(LogReport::of(stream, stream.state(usize::MAX).ok()?))),
+        jobs: api.daemon.jobs().iter().map(|job| job.report()).chain(sealers).collect(),
+    }
+}
+
+pub(super) fn sample(api: &Api) -> Sample {
+    let now = api.daemon.now();
+    let (hold, cache) = (&now.worker.hold, now.engines.cache().map(|(cache, _)| cache.counters()));
+    Sample {
+        unix_ms: unix_ms(),
+        fetched_bytes: hold.totals().fetched_bytes,
+        local_bytes: cache.map_or(0, |counters| counters.local_bytes),
+        source_bytes: cache.map_or(0, |counters| counters.source_bytes),
+        free_bytes: hold.data_dirs().iter().map(|dir| dir.free_bytes).collect(),
+    }
+}

@@ -1,0 +1,144 @@
+//! The types of parameters. Each reads its text as the command line does, and knows its schema. Pure.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
+use data_manager::dataset::Dataset;
+use host::Clock;
+use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use streams::{Keep, RecordRef, Start};
+
+use crate::args::StateName;
+use crate::args::log::Durability;
+use crate::block_range::{parse_block, parse_block_range};
+use crate::id_prefix::IdPrefix;
+use crate::timestamp::parse_moment;
+
+/// Defines a parameter that a function reads from its text.
+macro_rules! parameter {
+    ($name:ident($of:ty) = $parse:expr) => {
+        parameter!($name($of) = $parse, { "type": "string" });
+    };
+    ($name:ident($of:ty) = $parse:expr, $schema:tt) => {
+        #[derive(Debug, Clone)]
+        pub(super) struct $name(pub(super) $of);
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<$name, D::Error> {
+                let text = String::deserialize(from)?;
+                $parse(&text).map($name).map_err(|problem| D::Error::custom(format!("{text:?}: {problem}")))
+            }
+        }
+
+        impl JsonSchema for $name {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!($schema)
+            }
+        }
+    };
+}
+
+parameter!(Switch(bool) = switch, { "type": "boolean", "default": false });
+parameter!(Count(u64) = number::<0, { u64::MAX }>, { "type": "integer", "minimum": 0 });
+parameter!(TypeNo(u32) = small::<0, { u32::MAX }>, { "type": "integer", "minimum": 0, "maximum": u32::MAX });
+parameter!(Rows(u32) = small::<1, 10_000>, { "type": "integer", "minimum": 1, "maximum": 10_000 });
+parameter!(Parts(u32) = small::<1, 4096>, { "type": "integer", "minimum": 1, "maximum": 4096 });
+parameter!(Connections(u32) = small::<1, 1024>, { "type": "integer", "minimum": 1, "maximum": 1024 });
+parameter!(Block(u64) = parse_block, { "type": "integer", "minimum": 0 });
+parameter!(Blocks(Range<u64>) = parse_block_range);
+parameter!(DatasetName(Dataset) = Dataset::parse);
+parameter!(Chunk(IdPrefix) = IdPrefix::parse);
+parameter!(State(StateName) = value_of::<StateName>);
+parameter!(After(Place) = parse_place);
+parameter!(Time(Duration) = parse_duration);
+parameter!(Age(Duration) = parse_age);
+parameter!(Size(u64) = parse_bytes);
+parameter!(Rate(Option<u64>) = rate);
+parameter!(Safety(Durability) = value_of::<Durability>);
+parameter!(Rule(Keep) = Keep::parse);
+parameter!(Beginning(Start) = start);
+// An id, or a place such as `10.1797897430123456`.
+parameter!(Record(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });
+
+/// The parameters of a route that has none.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Nothing {}
+
+/// The position of a chunk in the list: dataset, first block, the block after the last, id.
+pub(super) type Place = (ChunkId, u64, u64, ChunkId);
+
+/// Returns whether a switch is on. It is off if it is not given.
+pub(super) fn is_on(switch: Option<&Switch>) -> bool {
+    switch.is_some_and(|switch| switch.0)
+}
+
+/// The name of a switch alone turns it on.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "" | "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err("it is true or false"),
+    }
+}
+
+fn number<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String> {
+    let number = text.trim().parse().ok().filter(|number| (LEAST..=MOST).contains(number));
+    number.ok_or_else(|| format!("it is a number from {LEAST} to {MOST}"))
+}
+
+fn small<const LEAST: u32, const MOST: u32>(text: &str) -> Result<u32, String> {
+    let number = text.trim().parse().ok().filter(|number| (LEAST..=MOST).contains(number));
+    number.ok_or_else(|| format!("it is a number from {LEAST} to {MOST}"))
+}
+
+/// Both `none` and 0 stand for no limit.
+fn rate(text: &str) -> Result<Option<u64>, String> {
+    if text == "none" { Ok(None) } else { parse_rate(text).map(|rate| Some(rate).filter(|rate| *rate > 0)) }
+}
+
+/// Parses one of the words that a command line takes for this type.
+fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
+    T::from_str(text, true)
+}
+
+fn start(text: &str) -> Result<Start, String> {
+    match text {
+        "first" => Ok(Start::First),
+        "end" => Ok(Start::End),
+        time => parse_moment(time).map(|moment| Start::Time(moment.at(Clock::system().wall()))),
+    }
+}
+
+pub(super) fn show_place((dataset, start, end, id): &Place) -> String {
+    format!("{}.{start}.{end}.{}", hex_id(dataset), hex_id(id))
+}
+
+fn parse_place(text: &str) -> Result<Place, String> {
+    let place = || {
+        let [dataset, start, end, id] = text.split('.').collect::<Vec<_>>().try_into().ok()?;
+        Some((parse_hex_id(dataset)?, start.parse().ok()?, end.parse().ok()?, parse_hex_id(id)?))
+    };
+    place().ok_or_else(|| "it is not the `next` of a page".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_of_a_page_is_read_back() {
+        let place = ([1; 32], 5, 9, [2; 32]);
+        assert_eq!(parse_place(&show_place(&place)), Ok(place));
+        assert!(parse_place("x").is_err() && small::<1, 10>("0").is_err() && small::<1, 10>("11").is_err());
+    }
+}

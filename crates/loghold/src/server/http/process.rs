@@ -1,0 +1,66 @@
+//! `Process`: processor time, memory and open files of this process, under the names that dashboards expect.
+
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use crate::server::http::metrics::{BYTES, SECONDS, Writer, gauge};
+
+/// Ticks per second in `/proc`. Linux always reports 100 to programs.
+const TICKS: f64 = 100.0;
+
+/// Reports values from `/proc`. Those that cannot be read are left out.
+#[derive(Debug)]
+pub(super) struct Process;
+
+impl Collector for Process {
+    #[expect(clippy::disallowed_methods, reason = "/proc is no part of a data directory")]
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut writer = Writer(encoder);
+        let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+        let (stat, machine, status) =
+            (read("/proc/self/stat"), read("/proc/stat"), read("/proc/self/status"));
+        let ticks = |field| ticks(&stat, field);
+        if let Some((user, system)) = ticks(14).zip(ticks(15)) {
+            let cpu = ConstCounter::new((user + system) / TICKS);
+            writer.write(&[("cpu", "Processor time", SECONDS, &cpu)])?;
+        }
+        let booted = machine.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
+        if let Some((booted, began)) = booted.zip(ticks(22)) {
+            let help = "When the program was started, in seconds since 1970";
+            writer.write(&[("start_time", help, SECONDS, &ConstGauge::new(booted + began / TICKS))])?;
+        }
+        let resident =
+            status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
+        if let Some(kib) = resident.and_then(|kib| kib.trim().parse::<u64>().ok()) {
+            writer.write(&[("resident_memory", "Memory in use", BYTES, &gauge(kib << 10))])?;
+        }
+        if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
+            // Listing the directory opens it too.
+            let open = gauge(files.count().saturating_sub(1) as u64);
+            writer.write(&[("open_fds", "Open files and connections", None, &open)])?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a field of `/proc/self/stat`, counted from 1. Field 2 is the program's name, which may contain
+/// spaces and parentheses.
+fn ticks(stat: &str, field: usize) -> Option<f64> {
+    stat.rsplit_once(')')?.1.split_whitespace().nth(field.checked_sub(3)?)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_is_found_behind_any_name() {
+        let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 100 0 0 0 25 5 0 0 20 0 1 0 500 1000 10";
+        assert_eq!([14, 15, 22].map(|field| ticks(stat, field)), [Some(25.0), Some(5.0), Some(500.0)]);
+        assert_eq!(ticks("", 14), None);
+    }
+}

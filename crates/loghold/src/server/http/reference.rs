@@ -1,0 +1,98 @@
+//! Generates `docs/reference.md` from the code: `LOGHOLD_WRITE=1 cargo test -p loghold reference` updates it.
+
+use std::path::Path;
+
+use clap::Arg;
+use object_cache::Counters;
+use prometheus_client::encoding::text::encode;
+
+use super::metrics::Snapshot;
+use crate::protocol::CODES;
+
+const HEAD: &str = "\
+# Reference
+
+Made from the code. [Serving](serving.md) explains the settings, and [repairing](repairing.md) the alerts.
+";
+
+fn row(cells: &[String]) -> String {
+    format!("| {} |\n", cells.iter().map(|cell| cell.replace('|', "\\|")).collect::<Vec<_>>().join(" | "))
+}
+
+fn code(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("`{text}`") }
+}
+
+fn settings() -> String {
+    let root = crate::args::command();
+    let args = root.find_subcommand("serve").unwrap().get_arguments();
+    let is_setting = |arg: &&Arg| {
+        let name = arg.get_long().unwrap_or_default();
+        !arg.is_hide_set() && !["", "help", "version", "output", "json", "color"].contains(&name)
+    };
+    let text = |arg: &Arg| {
+        let default =
+            arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>();
+        let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let default = if arg.get_action().takes_values() { default.join(", ") } else { String::new() };
+        row(&[code(arg.get_long().unwrap_or_default()), code(&variable), code(&default), help])
+    };
+    let mut rows: Vec<String> = args.filter(is_setting).map(text).collect();
+    rows.sort();
+    format!(
+        "\n## Settings of `serve`\n\n| option, and key in the file | variable | default | |\n|---|---|---|---|\n{}",
+        rows.concat()
+    )
+}
+
+fn metrics() -> String {
+    let mut text = String::new();
+    encode(&mut text, &Snapshot::of_everything().registry()).unwrap();
+    let mut rows = String::new();
+    for line in text.lines().filter_map(|line| line.strip_prefix("# HELP ")) {
+        let (name, help) = line.split_once(' ').unwrap();
+        let kind = text.lines().find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")));
+        rows += &row(&[code(name), kind.unwrap().to_owned(), help.trim_end_matches('.').to_owned()]);
+    }
+    format!(
+        "\n## Metrics\n\n`/metrics` adds `_total` to the names of counters.\n\n| name | kind | |\n|---|---|---|\n{rows}"
+    )
+}
+
+fn codes() -> String {
+    let rows = CODES
+        .iter()
+        .map(|(name, status, _, title)| row(&[code(name), status.to_string(), (*title).to_owned()]));
+    format!(
+        "\n## Codes of refusals over HTTP\n\n| code | status | |\n|---|---|---|\n{}",
+        rows.collect::<String>()
+    )
+}
+
+impl Snapshot {
+    /// Returns a snapshot with all optional parts, so that every metric appears.
+    fn of_everything() -> Snapshot {
+        Snapshot {
+            cache: Some(Counters::default()),
+            log: Some(Box::default()),
+            endpoint: Some(s3_endpoint::Endpoint::new([])),
+            log_free_bytes: Some(1),
+            appends_refused: Some(0),
+            fleet: Some(fleet::Outlook::default()),
+            ..Snapshot::default()
+        }
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the page is no part of a data directory")]
+fn the_reference_says_what_the_code_does() {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference.md");
+    let text = [HEAD.to_owned(), settings(), metrics(), codes()].concat();
+    if std::env::var_os("LOGHOLD_WRITE").is_some() {
+        std::fs::write(&page, &text).unwrap();
+    }
+    let there = std::fs::read_to_string(&page).unwrap_or_default();
+    assert!(there == text, "it is outdated: LOGHOLD_WRITE=1 cargo test -p loghold reference");
+}

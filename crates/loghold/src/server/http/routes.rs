@@ -1,0 +1,124 @@
+//! All routes of the API.
+
+use hyper::Method;
+
+use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
+use crate::server::http::router::{Path, Route};
+use crate::server::http::{hold, log, metrics, overview, ready};
+use crate::server::token::Scope::{Administer, Append, Read};
+
+const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
+
+const RECORDS: &str =
+    "Records, one JSON object per line, or as server-sent events for clients that accept only those";
+
+pub(super) fn all() -> Vec<Route> {
+    [of_daemon(), of_hold(), of_log()].into_iter().flatten().collect()
+}
+
+fn get(path: &'static str, what: &'static str) -> Path {
+    Path(Method::GET, path, Some(Read), what)
+}
+
+fn of_daemon() -> Vec<Route> {
+    vec![
+        // The liveness probe needs nothing that other requests could use up.
+        Path(Method::GET, "/livez", None, "Check that the program answers").at_once(ready::live),
+        Path(Method::GET, "/readyz", None, "Check that queries can be sent here, and show why if not")
+            .in_thread(ready::ready),
+        get("/metrics", "Metrics for Prometheus")
+            .in_thread(metrics::metrics)
+            .giving(&[OPEN_METRICS, PLAIN_METRICS]),
+        get("/openapi.json", "This description").in_thread(overview::description),
+        get("/v1/status", "The state of the chunks, disks and sources").in_thread(overview::status),
+        get("/v1/overview", "The data of the status page").in_thread(overview::whole),
+        get("/v1/history", "Transferred bytes and free space in the last hour").in_thread(overview::history),
+        get("/v1/sealing", "The progress of each sealer, and what it waits for").in_thread(overview::sealing),
+        get("/v1/events", "Changes as they happen, as server-sent events")
+            .in_thread(overview::events)
+            .giving(&[EVENTS]),
+    ]
+}
+
+fn of_hold() -> Vec<Route> {
+    vec![
+        get("/v1/fleet", "The workers that share chunks with this one").in_thread(hold::fleet),
+        get("/v1/datasets", "The blocks that can be read").in_thread(hold::datasets),
+        get("/v1/coverage", "The state of a dataset's blocks, part by part").in_thread(hold::coverage),
+        get("/v1/chunks", "Chunks, page by page").in_thread(hold::chunks),
+        get("/v1/chunks/{id}", "One chunk").in_thread(hold::chunk),
+        get("/v1/find", "The chunk that contains a block").at_once(hold::find),
+        get("/v1/why", "The state of the chunks that contain a block").in_thread(hold::why),
+        get("/v1/files", "The files that contain a range of blocks").in_thread(hold::files),
+        get("/v1/assignment", "The progress of the last assignment").in_thread(hold::assignment),
+        Path(
+            Method::PUT,
+            "/v1/assignment",
+            Some(Administer),
+            "Keep exactly the chunks that these descriptors name",
+        )
+        .at_once(hold::assign)
+        .taking(JSON),
+        Path(
+            Method::POST,
+            "/v1/verify",
+            Some(Administer),
+            "Compare chunks with their digests, and download damaged ones again",
+        )
+        .in_thread(hold::verify),
+        get("/v1/limits", "The limits of downloads").in_thread(hold::limits),
+        Path(
+            Method::PUT,
+            "/v1/limits",
+            Some(Administer),
+            "Change the limits of downloads until the program ends",
+        )
+        .in_thread(hold::set_limits),
+        get("/v1/leases", "Active leases").in_thread(hold::leases),
+        Path(
+            Method::POST,
+            "/v1/leases",
+            Some(Read),
+            "Take a lease on the files that contain a range of blocks",
+        )
+        .in_thread(hold::lease),
+        Path(Method::PUT, "/v1/leases/{name}", Some(Read), "Renew a lease").in_thread(hold::renew),
+        Path(Method::DELETE, "/v1/leases/{name}", Some(Read), "End a lease, even that of another program")
+            .in_thread(hold::end_lease),
+    ]
+}
+
+fn of_log() -> Vec<Route> {
+    vec![
+        get("/v1/log", "The log and its consumers").in_thread(log::state),
+        get("/v1/log/records", RECORDS).at_once(log::read).giving(&[LINES]),
+        Path(Method::POST, "/v1/log/records", Some(Append), APPEND)
+            .at_once(log::append)
+            .taking("application/octet-stream"),
+        Path(Method::PUT, "/v1/log/consumers/{name}", Some(Read), "Set the position of a consumer")
+            .at_once(log::commit),
+        Path(Method::DELETE, "/v1/log/consumers/{name}", Some(Administer), "Remove a consumer")
+            .at_once(log::leave),
+        Path(
+            Method::POST,
+            "/v1/log/trim",
+            Some(Administer),
+            "Remove old records, if all consumers have seen them",
+        )
+        .at_once(log::trim),
+        Path(
+            Method::POST,
+            "/v1/log/truncate",
+            Some(Administer),
+            "Remove all records after a given one, if none of them is sealed",
+        )
+        .at_once(log::truncate),
+        Path(
+            Method::PUT,
+            "/v1/log/keep",
+            Some(Administer),
+            "Change what the log keeps until the program ends, as with `--keep`",
+        )
+        .at_once(log::keep),
+    ]
+}

@@ -1,0 +1,187 @@
+//! Turns `--log`, `--plan`, `--keep`, `[[seal]]` and the logs of `[[apply]]` into streams.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use host::locked;
+use quantity::show_duration;
+use sealer::{Error, Plan, Store};
+use streams::{
+    Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings, Streams, path_in,
+};
+use url::Url;
+
+use crate::commands::sealing::read_plan;
+use crate::commands::sealing::seal::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, tell_sealed};
+use crate::config::{Job, Sealer};
+use crate::exit::{Failure, Outcome};
+use crate::notes::Notes;
+use crate::output;
+use crate::server::chosen::Chosen;
+use crate::settings::Settings;
+
+/// The streams of the logs that the settings name.
+#[derive(Debug, Default)]
+pub(super) struct Logs {
+    /// Their names, which are the paths of their directories.
+    names: Vec<String>,
+    /// The stream of `--log`.
+    pub(super) offered: Option<Stream>,
+    /// The dataset of `--plan`.
+    pub(super) served: Option<Arc<Output>>,
+    /// The `[[seal]]` tables, each with its dataset.
+    pub(super) sealers: Vec<(Job<Sealer>, Arc<Output>)>,
+}
+
+/// The settings of the streams by their names, each with the directory of its log.
+#[derive(Debug, Default)]
+struct Wanted(BTreeMap<String, (PathBuf, StreamSettings)>);
+
+/// A plan in a file, and the daemon's output for what its sealer does.
+struct PlanFile {
+    path: PathBuf,
+    chosen: Arc<Chosen>,
+    /// Those of its sealer, if it has one.
+    settings: Settings,
+    notes: Notes,
+    out: Mutex<output::Stream>,
+}
+
+impl Logs {
+    /// Fails if the store of `--plan` cannot be opened. A directory is made, so that it can be served.
+    pub(super) fn check(chosen: &Chosen) -> Outcome<()> {
+        let Some((plan, _)) = &chosen.served else { return Ok(()) };
+        if plan.dataset == "main" {
+            Notes::new(&chosen.settings)
+                .say("DuckDB finds no namespace that is called main: give the dataset another name");
+        }
+        Ok(store_of(plan, chosen, &chosen.settings).map(drop)?)
+    }
+
+    /// Makes the streams what the settings ask for. Those of `before` that are no longer wanted are closed.
+    pub(super) fn open(chosen: &Arc<Chosen>, streams: &Streams, before: &Logs) -> Logs {
+        let (arguments, config, mut wanted) = (&chosen.arguments, &chosen.config, Wanted::default());
+        if let Some(log) = &arguments.log {
+            wanted.of(log).keep.clone_from(&arguments.keep);
+        }
+        let served = chosen.served.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
+        if let Some((log, plan)) = served {
+            wanted.add(log, PlanFile::settings(plan, chosen, chosen.settings.clone(), Sealing::Elsewhere));
+        }
+        for Job { arguments: Sealer { log, plan, force }, global, .. } in &config.sealers {
+            let mut global = global.clone();
+            global.ca_file.extend(chosen.settings.given.ca_file.iter().cloned());
+            let (settings, sealing) =
+                (Settings::resolve(&global, |_| None), if *force { Sealing::Forced } else { Sealing::Here });
+            wanted.add(log, PlanFile::settings(plan, chosen, settings, sealing));
+        }
+        for follower in config.followers.iter().map(|job| &job.arguments) {
+            if let Some(log) = &follower.log {
+                wanted.of(log).followers.push(follower.consumer.clone());
+            }
+        }
+        before.names.iter().filter(|name| !wanted.0.contains_key(*name)).for_each(|name| streams.close(name));
+        let names = wanted.0.keys().cloned().collect();
+        for (name, (dir, settings)) in wanted.0 {
+            streams.open(&name, Home::Dir(dir), settings);
+        }
+        let output = |log: &Path, plan: &Path| {
+            streams
+                .get(&name_of(log))?
+                .outputs()
+                .into_iter()
+                .find(|output| output.settings().name == name_of(plan))
+        };
+        let sealer =
+            |job: &Job<Sealer>| Some((job.clone(), output(&job.arguments.log, &job.arguments.plan)?));
+        Logs {
+            names,
+            offered: arguments.log.as_deref().and_then(|log| streams.get(&name_of(log))),
+            served: served.and_then(|(log, plan)| output(log, plan)),
+            sealers: config.sealers.iter().filter_map(sealer).collect(),
+        }
+    }
+}
+
+impl Wanted {
+    fn of(&mut self, log: &Path) -> &mut StreamSettings {
+        &mut self.0.entry(name_of(log)).or_insert_with(|| (log.to_owned(), StreamSettings::default())).1
+    }
+
+    /// Adds a dataset. A plan that is served and sealed is one dataset.
+    fn add(&mut self, log: &Path, output: OutputSettings) {
+        let outputs = &mut self.of(log).outputs;
+        match outputs.iter_mut().find(|known| known.name == output.name) {
+            Some(known) => *known = output,
+            None => outputs.push(output),
+        }
+    }
+}
+
+/// Returns one name for all paths of a file.
+fn name_of(path: &Path) -> String {
+    let whole = path.canonicalize().or_else(|_| std::path::absolute(path));
+    whole.as_deref().unwrap_or(path).display().to_string()
+}
+
+/// Opens the store of a plan. If it lies in a bucket that is served, it is at the same endpoint.
+fn store_of(plan: &Plan, chosen: &Chosen, settings: &Settings) -> Result<Store, Error> {
+    let url = Url::parse(&plan.store).ok().filter(|url| url.scheme() != "file");
+    let is_served = url
+        .is_some_and(|url| chosen.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some()));
+    let endpoint = chosen.arguments.source.as_ref().filter(|_| is_served);
+    settings.store_at(&plan.store, endpoint.map(|url| url.as_str().trim_end_matches('/')))
+}
+
+impl PlanFile {
+    fn settings(path: &Path, chosen: &Arc<Chosen>, settings: Settings, sealing: Sealing) -> OutputSettings {
+        let notes = Notes::of_job("seal", &settings);
+        let out = Mutex::new(output::Stream::to_notes(&notes));
+        let source =
+            Arc::new(PlanFile { path: path.to_owned(), chosen: Arc::clone(chosen), settings, notes, out });
+        OutputSettings { name: name_of(path), source, sealing }
+    }
+}
+
+impl fmt::Debug for PlanFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PlanFile").field(&self.path).finish()
+    }
+}
+
+impl PlanSource for PlanFile {
+    fn plan(&self) -> Result<Plan, Error> {
+        // Standard input can be read only once.
+        let served = self.chosen.served.as_ref().filter(|_| self.path == Path::new("-"));
+        let plan = served.map_or_else(|| read_plan(&self.path), |(plan, _)| Ok(plan.clone()));
+        plan.map_err(|failure| Error::plan("file", failure.message))
+    }
+
+    fn store(&self, plan: &Plan) -> Result<Store, Error> {
+        store_of(plan, &self.chosen, &self.settings)
+    }
+
+    fn report(&self, event: Event<'_>) {
+        let notes = &self.notes;
+        match event {
+            Event::Began(plan) => say_of_plan(plan, notes),
+            Event::Sealed(chunk, rejected) => {
+                drop(tell_sealed(chunk, rejected, &mut locked(&self.out), notes))
+            }
+            Event::Overtaken => notes.say(OVERTAKEN),
+            Event::Unplaced(misfits) => say_misfits(notes, Some(misfits), UNPLACED),
+            Event::Retrying(error) => notes.say(&format!("{error}; trying again")),
+            Event::Failed(error, pause) => {
+                let failure = Failure::from(error.clone());
+                notes.fail(&failure);
+                notes.say(&format!(
+                    "`seal` has ended with {}, and is run again in {}",
+                    failure.exit as u8,
+                    show_duration(pause)
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! `OpenBucket`: a store with the cache before it, and how engines get to see it.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use buckets::Outage;
+use host::Disk;
+use object_cache::{Cache, CachedStore, Copies};
+use object_store::{GetOptions, GetResult, ObjectStore};
+use s3_endpoint::Bucket;
+use sealer::{LiveStore, Objects};
+use sha2::{Digest, Sha256};
+use streams::{CatalogBucket, Output, Task, path_in};
+use tokio::runtime::Handle;
+use url::Url;
+
+use crate::args::serve::BucketArgument;
+use crate::exit::{Failure, Outcome};
+use crate::notes::Notes;
+use crate::server::chosen::Chosen;
+use crate::server::peers::layered_store::{AnyStore, Layer, LayeredStore};
+use crate::server::peers::neighbours::{Neighbours, address_of, name_among_workers};
+use crate::server::peers::workers::{StoreFirst, WorkersFirst};
+use crate::server::s3::bucket_state::BucketState;
+use crate::server::s3::source::Source;
+use crate::server::worker::Worker;
+
+/// A directory in the cache, for the last known listings of each bucket.
+const PAGES_DIR: &str = "lists";
+
+/// A bucket that is served. It stays as it is over a reload that does not concern it.
+#[derive(Debug)]
+pub(super) struct OpenBucket {
+    pub(super) argument: BucketArgument,
+    pub(super) catalogued: Arc<CatalogBucket>,
+    pub(super) state: Arc<BucketState>,
+    /// The name of the bucket in the locations of tables.
+    alias: String,
+    /// Its objects and the files of snapshots.
+    store: AnyStore,
+    /// The same with its listings.
+    plain: Bucket,
+    /// The name under which other workers read it, and what they get.
+    for_others: Option<(String, Bucket)>,
+    _watching: Option<Task>,
+}
+
+/// The files of snapshots, which no bucket has.
+#[derive(Debug)]
+struct OfSnapshots {
+    objects: Objects,
+    url: String,
+}
+
+impl OpenBucket {
+    pub(super) fn new(
+        argument: &BucketArgument,
+        source: Source,
+        (chosen, worker): (&Chosen, &Worker),
+        (cache, cache_dir, objects): (&Cache, &Path, &Objects),
+        runtime: &Handle,
+    ) -> Outcome<OpenBucket> {
+        let (BucketArgument { name, url }, is_remote) = (argument, source.files.is_none());
+        let neighbours = worker.neighbours.as_ref().filter(|_| is_remote);
+        let held = worker.held.as_ref().map(|held| Arc::new(held.below(url)) as Arc<dyn Copies>);
+        let (store, for_others) =
+            cached(url, &source, cache, source.files.clone().or(held).as_ref(), neighbours);
+        let alias = alias_of(name);
+        let layer = OfSnapshots { objects: objects.clone(), url: format!("s3://{alias}") };
+        let store: AnyStore = Arc::new(LayeredStore { layer, store });
+        let mut plain =
+            if lists_in_order(url) { Bucket::sorted } else { Bucket::unsorted }(Arc::clone(&store));
+        if is_remote {
+            let others = neighbours.map(|neighbours| Arc::clone(neighbours).lists(url));
+            plain = plain.knowing_on(Arc::clone(&source.outage), pages_dir(cache_dir, &source.name)?, others);
+        }
+        let state =
+            Arc::new(BucketState { name: name.clone(), outage: source.outage, refused: Mutex::default() });
+        let watch = || {
+            Task::start(
+                runtime,
+                Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&chosen.settings)),
+            )
+        };
+        let watching = is_remote.then(watch);
+        let catalogued = CatalogBucket::new(
+            [name.clone(), alias.clone()],
+            url.clone(),
+            source.store,
+            chosen.arguments.stale_max,
+        );
+        let for_others = for_others.map(|(name, bucket)| (name, bucket.for_others(&plain)));
+        Ok(OpenBucket {
+            argument: argument.clone(),
+            catalogued: Arc::new(catalogued),
+            state,
+            alias,
+            store,
+            plain,
+            for_others,
+            _watching: watching,
+        })
+    }
+
+    /// Returns what the endpoint serves of it, by name. If the served dataset lies in it, its listings have the
+    /// unsealed records too.
+    pub(super) fn served(&self, dataset: Option<&Arc<Output>>, objects: &Objects) -> Vec<(String, Bucket)> {
+        let live = dataset.and_then(|output| {
+            let (plan, output) = (output.known_plan()?, Arc::clone(output));
+            let prefix = path_in(&Url::parse(&plan.store).ok()?, &self.argument.url)?;
+            let store = (Arc::clone(&self.store), &*format!("s3://{}", self.alias));
+            let live = LiveStore::over(
+                store,
+                (prefix, plan.layout),
+                objects.clone(),
+                Arc::new(move || output.snapshot()),
+            );
+            Some(Bucket::unsorted(Arc::new(live)))
+        });
+        let bucket = live.unwrap_or_else(|| self.plain.clone());
+        let names = [self.argument.name.clone(), self.alias.clone()];
+        names.into_iter().map(|name| (name, bucket.clone())).chain(self.for_others.clone()).collect()
+    }
+}
+
+impl Layer for OfSnapshots {
+    async fn get(
+        &self,
+        store: &AnyStore,
+        location: &object_store::path::Path,
+        options: GetOptions,
+    ) -> object_store::Result<GetResult> {
+        match self.objects.get(&format!("{}/{location}", self.url), location, &options).await {
+            Some(found) => found,
+            None => store.get_opts(location, options).await,
+        }
+    }
+}
+
+/// Returns a store as engines read it, and as other workers do if there are any.
+fn cached(
+    url: &Url,
+    source: &Source,
+    cache: &Cache,
+    copies: Option<&Arc<dyn Copies>>,
+    neighbours: Option<&Arc<Neighbours>>,
+) -> (AnyStore, Option<(String, Bucket)>) {
+    let with_copies = |store: CachedStore| copies.into_iter().cloned().fold(store, CachedStore::with_copies);
+    let outage: &Arc<Outage> = &source.outage;
+    let cached = |store| -> AnyStore {
+        Arc::new(with_copies(CachedStore::new(cache, &source.name, store).with_outage(Arc::clone(outage))))
+    };
+    let Some(neighbours) = neighbours else { return (cached(Arc::clone(&source.store)), None) };
+    let name = name_among_workers(url);
+    let here: AnyStore =
+        Arc::new(with_copies(CachedStore::new(cache, &name, Arc::clone(&source.store))).copies_only());
+    let for_others = (name, Bucket::sorted(Arc::clone(&here)));
+    let others = WorkersFirst { neighbours: Arc::clone(neighbours), address: address_of(url).to_owned() };
+    let store = cached(Arc::new(LayeredStore { layer: others.clone(), store: Arc::clone(&source.store) }));
+    (
+        Arc::new(LayeredStore { layer: StoreFirst { outage: Arc::clone(outage), here, others }, store }),
+        Some(for_others),
+    )
+}
+
+/// Returns a name for a bucket that all engines take. `ClickHouse` wants 3 to 63 characters.
+fn alias_of(name: &str) -> String {
+    if (3..=63).contains(&name.len()) { name.to_owned() } else { format!("loghold-{}", short_digest(name)) }
+}
+
+fn short_digest(text: &str) -> String {
+    hex::encode(Sha256::digest(text)).chars().take(16).collect()
+}
+
+/// Returns whether the store lists its keys in order. Directory buckets of S3 do not. Nor do some Azure
+/// accounts, those with hierarchical namespaces, and there is no way to recognise them.
+fn lists_in_order(bucket: &Url) -> bool {
+    let is_directory = bucket.host_str().is_some_and(|name| name.ends_with("--x-s3"));
+    matches!(bucket.scheme(), "s3" | "gs") && !is_directory
+}
+
+/// Returns the directory that keeps a bucket's listings for an outage.
+fn pages_dir(cache_dir: &Path, bucket: &str) -> Outcome<Disk> {
+    let dir: PathBuf = cache_dir.join(PAGES_DIR).join(short_digest(bucket));
+    Disk::open(&dir).map_err(|error| Failure::io("opening the directory of lists", &error))
+}

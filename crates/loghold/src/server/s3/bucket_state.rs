@@ -1,0 +1,73 @@
+//! `BucketState`: whether a bucket can be read. It is asked again and again, so that the status knows of a fault
+//! before a query does.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use buckets::{Outage, Reason};
+use futures_util::TryStreamExt;
+use host::{Clock, locked};
+use object_store::ObjectStore;
+use object_store::path::Path;
+
+use crate::health::trouble::Trouble;
+use crate::notes::{LastProblem, Notes};
+use crate::server::peers::layered_store::AnyStore;
+
+/// How often a bucket is asked, and how long until a second request checks whether it answers at all.
+const ASK_EVERY: Duration = Duration::from_secs(8);
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A folder that no bucket has. Its list is short, and needs the same permission as any other.
+const NO_FOLDER: &str = ".loghold-none";
+
+#[derive(Debug)]
+pub(super) struct BucketState {
+    pub(super) name: String,
+    pub(super) outage: Arc<Outage>,
+    pub(super) refused: Mutex<Option<String>>,
+}
+
+impl BucketState {
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        let name = &self.name;
+        if let Some(reason) = &*locked(&self.refused) {
+            let advice = "look at its name, and at the credentials and the endpoint in the environment";
+            return Some(Trouble::new(
+                "bucket_refuses",
+                format!("the bucket {name} cannot be read: {reason}"),
+                advice,
+            ));
+        }
+        let what = format!("the bucket {name} does not answer: {}", self.outage.reason()?);
+        Some(Trouble::new(
+            "bucket_away",
+            what,
+            "what was read and listed before is answered from here meanwhile",
+        ))
+    }
+
+    /// Asks the bucket for ever. Each new refusal is said on stderr too.
+    pub(super) async fn watch(self: Arc<Self>, store: AnyStore, notes: Notes) {
+        let probe = async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await;
+        let ask = async {
+            let mut last = LastProblem::default();
+            loop {
+                if let Some(answer) =
+                    self.outage.ask(|| Clock::system().monotonic(), PATIENCE, probe(), &probe).await
+                {
+                    let reason = answer.as_ref().err().map(|error| Reason::of(error).to_string());
+                    last.say(
+                        &notes,
+                        reason
+                            .as_ref()
+                            .map(|reason| format!("the bucket {} cannot be read: {reason}", self.name)),
+                    );
+                    *locked(&self.refused) = reason;
+                }
+                tokio::time::sleep(ASK_EVERY).await;
+            }
+        };
+        tokio::join!(ask, self.outage.watch(&probe));
+    }
+}

@@ -1,0 +1,238 @@
+//! Translates the requests of Iceberg's REST protocol into calls of the catalog. Nothing can be written.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use http_body_util::{BodyExt, Collected, Limited};
+use http_server::header;
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderMap, HeaderValue, IF_NONE_MATCH};
+use hyper::{Method, Request, Response, StatusCode};
+use percent_encoding::percent_decode_str;
+use s3_endpoint::{Body, Keys, Route, whole};
+use serde_json::{Value, json};
+use streams::{Catalog, Namespace};
+
+/// The first part of every path. If a bucket has this name, there is no catalog.
+pub(super) const FIRST: &str = "v1";
+
+/// The limit for a login form, which has a key and its secret.
+const FORM_BYTES_MAX: usize = 16 << 10;
+
+/// The catalog as engines get it.
+#[derive(Debug)]
+pub(in crate::server) struct Rest {
+    catalog: Catalog,
+    keys: Option<Keys>,
+    scheme: &'static str,
+    /// How many requests were answered, refused for a mistake of the client, and failed.
+    answers: [AtomicU64; 3],
+}
+
+/// Why a request fails: the HTTP status, the error type of the Iceberg protocol, and a message.
+struct Problem(StatusCode, &'static str, String);
+
+impl Rest {
+    pub(super) fn new(catalog: Catalog, keys: Option<Keys>, scheme: &'static str) -> Rest {
+        Rest { catalog, keys, scheme, answers: Default::default() }
+    }
+
+    /// Returns the function that answers the endpoint's requests below [`FIRST`].
+    pub(super) fn route(self: &Arc<Rest>) -> Route {
+        let rest = Arc::clone(self);
+        Arc::new(move |request| Box::pin(Arc::clone(&rest).answer(request)))
+    }
+
+    /// Returns how many answers had a status below 400, below 500, and another one.
+    pub(in crate::server) fn answers(&self) -> [u64; 3] {
+        self.answers.each_ref().map(|count| count.load(Ordering::Relaxed))
+    }
+
+    async fn answer(self: Arc<Rest>, request: Request<Incoming>) -> Response<Body> {
+        let is_head = request.method() == Method::HEAD;
+        let known: Vec<HeaderValue> = request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
+        let (status, body, etag) = match self.answered(request).await {
+            Ok((_, Some(etag))) if is_among(&etag, &known) => (StatusCode::NOT_MODIFIED, None, Some(etag)),
+            Ok((_, etag)) if is_head => (StatusCode::NO_CONTENT, None, etag),
+            Ok((body, etag)) => (StatusCode::OK, Some(body), etag),
+            Err(Problem(status, kind, message)) => {
+                let error = json!({"error": {"message": message, "type": kind, "code": status.as_u16()}});
+                (status, Some(error).filter(|_| !is_head), None)
+            }
+        };
+        let class = usize::from(status.as_u16() / 100).saturating_sub(3);
+        if let Some(count) = self.answers.get(class) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        let text = body.map(|body| body.to_string()).unwrap_or_default();
+        let mut answer = Response::new(whole(text.into()));
+        *answer.status_mut() = status;
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        answer.headers_mut().extend(etag.map(|etag| (ETAG, etag)));
+        answer
+    }
+
+    /// Returns the body, and its tag if it has one.
+    async fn answered(&self, request: Request<Incoming>) -> Result<(Value, Option<HeaderValue>), Problem> {
+        let (head, body) = request.into_parts();
+        let path = head.uri.path().trim_end_matches('/').to_owned();
+        let parts = path.split('/').skip(2).map(|part| percent_decode_str(part).decode_utf8_lossy());
+        let parts: Vec<_> = parts.collect();
+        let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
+        if head.method == Method::POST && parts == ["oauth", "tokens"] {
+            let form = Limited::new(body, FORM_BYTES_MAX).collect().await;
+            let form = form.map(Collected::to_bytes).unwrap_or_default();
+            return Ok((self.token(&head.headers, &form)?, None));
+        }
+        if !matches!(head.method, Method::GET | Method::HEAD) {
+            let what = "this catalog only reads: tables come from the logs that are sealed".to_owned();
+            return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", what));
+        }
+        let access = self.access(&head.headers)?;
+        let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        // The protocol lets a server ignore the other parameters of these paths, such as those for pages.
+        let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
+        let parent = parent.map(|(_, parent)| parent.into_owned());
+        let plain = |value: Value| Ok((value, None));
+        match parts.as_slice() {
+            ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
+            ["namespaces"] => {
+                if let Some(parent) = parent {
+                    self.source(&parent).await?;
+                    // Namespaces are not nested.
+                    return plain(json!({"namespaces": []}));
+                }
+                let names = self.catalog.names().await;
+                plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
+            }
+            ["namespaces", namespace] => {
+                self.source(namespace).await?;
+                plain(json!({"namespace": levels(namespace), "properties": {}}))
+            }
+            ["namespaces", namespace, "tables"] => {
+                let tables = self.source(namespace).await?.tables().await?;
+                let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
+                plain(json!({"identifiers": names.collect::<Vec<_>>()}))
+            }
+            ["namespaces", namespace, "tables", table] => {
+                // The protocol knows only one kind of 404 for this path, and Java's client relies on that.
+                let source = self.source(namespace).await.map_err(|problem| match problem {
+                    Problem(StatusCode::NOT_FOUND, _, what) => {
+                        Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
+                    }
+                    other => other,
+                })?;
+                if head.method == Method::HEAD {
+                    let is_there = source.tables().await?.iter().any(|name| name == table);
+                    return if is_there { plain(Value::Null) } else { Err(no_table(namespace, table)) };
+                }
+                let found = source.load(table).await?;
+                let found = found.ok_or_else(|| no_table(namespace, table))?;
+                let location = source.location();
+                let answer = json!({
+                    "metadata-location": format!("{location}/{}", found.metadata_name),
+                    "metadata": found.metadata,
+                    "config": access,
+                    "storage-credentials": [{"prefix": format!("{location}/"), "config": access}]
+                });
+                Ok((answer, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
+            }
+            _ => {
+                let what = format!("there is no {path} here");
+                Err(Problem(StatusCode::NOT_FOUND, "NoSuchEndpointException", what))
+            }
+        }
+    }
+
+    /// Returns the settings with which clients read the files of tables: address, key and secret.
+    fn access(&self, headers: &HeaderMap) -> Result<Value, Problem> {
+        let (key, secret) = match &self.keys {
+            None => ("local".to_owned(), "local".to_owned()),
+            Some(keys) => {
+                let token = header(headers, AUTHORIZATION).and_then(|text| text.strip_prefix("Bearer "));
+                token.and_then(|token| keys.of_token(token)).ok_or_else(not_authorized)?
+            }
+        };
+        // The client reached the catalog by this name, so it can reach the files by it too.
+        let host = header(headers, HOST).unwrap_or_default();
+        Ok(json!({
+            // ClickHouse needs the slash.
+            "s3.endpoint": format!("{}://{host}/", self.scheme),
+            "s3.access-key-id": key,
+            "s3.secret-access-key": secret,
+            "s3.region": "us-east-1",
+            "client.region": "us-east-1",
+            "s3.path-style-access": "true"
+        }))
+    }
+
+    /// Exchanges a key and its secret for a token. Some clients send them in a header, others in a form.
+    fn token(&self, headers: &HeaderMap, form: &[u8]) -> Result<Value, Problem> {
+        let basic = header(headers, AUTHORIZATION).and_then(|value| value.strip_prefix("Basic "));
+        let pair = basic.and_then(|text| String::from_utf8(BASE64.decode(text).ok()?).ok());
+        let pair = pair.as_deref().and_then(|pair| pair.split_once(':'));
+        let fields: HashMap<String, String> =
+            url::form_urlencoded::parse(form).map(|(name, value)| (name.into(), value.into())).collect();
+        let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
+        let (key, secret) = pair.unwrap_or((field("client_id"), field("client_secret")));
+        let token = match &self.keys {
+            Some(keys) => keys.token(key, secret).ok_or_else(not_authorized)?,
+            // Any program on this machine may read.
+            None => "local".to_owned(),
+        };
+        Ok(json!({"access_token": token, "token_type": "bearer", "expires_in": 3600}))
+    }
+
+    /// Some engines take a dot in a name for the end of a level, and send the separator of levels in its place.
+    async fn source(&self, namespace: &str) -> Result<Arc<Namespace>, Problem> {
+        Ok(self.catalog.namespace(&namespace.replace(LEVEL, ".")).await?)
+    }
+}
+
+/// What stands between the levels of a namespace in a path.
+const LEVEL: char = '\x1f';
+
+fn levels(namespace: &str) -> Vec<&str> {
+    namespace.split(LEVEL).collect()
+}
+
+/// Returns whether `If-None-Match` names a tag. It compares weakly, and may have a list.
+fn is_among(tag: &HeaderValue, known: &[HeaderValue]) -> bool {
+    let known = known.iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
+    known.map(str::trim).any(|known| known == "*" || known.trim_start_matches("W/") == tag)
+}
+
+const ENDPOINTS: [&str; 6] = [
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+];
+
+fn no_table(namespace: &str, table: &str) -> Problem {
+    let what = format!("the dataset {namespace} has no table {table}");
+    Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
+}
+
+fn not_authorized() -> Problem {
+    let what = "a key of --keys and its secret are needed, as the id and the secret of a client".to_owned();
+    Problem(StatusCode::UNAUTHORIZED, "NotAuthorizedException", what)
+}
+
+impl From<streams::Error> for Problem {
+    fn from(error: streams::Error) -> Problem {
+        match error {
+            streams::Error::NoDataset(what) => {
+                Problem(StatusCode::NOT_FOUND, "NoSuchNamespaceException", what)
+            }
+            error => {
+                Problem(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", error.to_string())
+            }
+        }
+    }
+}

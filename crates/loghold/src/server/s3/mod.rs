@@ -1,0 +1,186 @@
+//! The address for engines: buckets by the protocol of S3, and tables by that of an Iceberg catalog.
+
+mod bucket;
+mod bucket_state;
+mod iceberg_rest;
+mod source;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use chunk_store::missing_dir;
+use http_server::Server;
+use object_cache::{Cache, CacheOptions};
+use s3_endpoint::{Endpoint, Keys};
+use sealer::Objects;
+use streams::{Catalog, Output, Streams};
+use tokio::runtime::Handle;
+
+use crate::exit::{Failure, Outcome};
+use crate::health::trouble::Trouble;
+use crate::notes::Notes;
+use crate::server::access::Credentials;
+use crate::server::chosen::Chosen;
+use crate::server::s3::bucket::OpenBucket;
+pub(super) use crate::server::s3::iceberg_rest::Rest;
+use crate::server::s3::source::open_store;
+use crate::server::worker::Worker;
+
+/// The cache's directory, in the first data directory.
+const CACHE_DIR: &str = ".objects";
+
+/// What stays the same for engines whatever the settings become.
+#[derive(Debug)]
+pub(super) struct Front {
+    pub(super) rest: Arc<Rest>,
+    objects: Objects,
+    catalog: Catalog,
+    keys: Option<Keys>,
+    server: Server,
+    /// `None` if no socket is open.
+    address: Option<SocketAddr>,
+    runtime: Handle,
+}
+
+/// The buckets of some settings. They are open, but not served yet.
+#[derive(Debug, Default)]
+pub(super) struct Buckets {
+    open: Vec<Arc<OpenBucket>>,
+    /// Why others are not served.
+    left_out: Vec<String>,
+    /// With its directory, and the most bytes that it may have. `None` if no socket is open.
+    cache: Option<(Cache, PathBuf, u64)>,
+    /// What they were opened with besides their own arguments.
+    ground: (Weak<Worker>, String),
+}
+
+/// What engines get at the moment.
+#[derive(Debug)]
+pub(super) struct Engines {
+    pub(super) endpoint: Endpoint,
+    /// `None` without buckets.
+    pub(super) address: Option<SocketAddr>,
+    buckets: Buckets,
+}
+
+impl Front {
+    pub(super) fn new(
+        (streams, catalog): (&Streams, &Catalog),
+        (credentials, server): (&Credentials, &Server),
+        (address, scheme): (Option<SocketAddr>, &'static str),
+        runtime: &Handle,
+    ) -> Front {
+        let (objects, keys) = (streams.objects().clone(), credentials.keys.clone());
+        let rest = Arc::new(Rest::new(catalog.clone(), keys.clone(), scheme));
+        Front {
+            rest,
+            objects,
+            catalog: catalog.clone(),
+            keys,
+            server: server.clone(),
+            address,
+            runtime: runtime.clone(),
+        }
+    }
+
+    /// Opens the buckets. Those that `before` has with the same settings are used as they are.
+    pub(super) fn open(
+        &self,
+        chosen: &Chosen,
+        worker: &Arc<Worker>,
+        before: Option<&Engines>,
+    ) -> Outcome<Buckets> {
+        let (arguments, notes) = (&chosen.arguments, Notes::new(&chosen.settings));
+        let Some(address) = self.address else { return Ok(Buckets::default()) };
+        let _inside = self.runtime.enter();
+        let (before, dir) = (before.map(|before| &before.buckets), worker.first_dir.join(CACHE_DIR));
+        let known = before.and_then(|before| before.cache.clone()).filter(|(_, known, _)| *known == dir);
+        let cache = known.map_or_else(|| open_cache(chosen, &dir), |(cache, ..)| Ok(cache))?;
+        let ground = (Arc::downgrade(worker), format!("{:?}", (&arguments.source, arguments.stale_max)));
+        let known = before.filter(|before| before.ground.0.ptr_eq(&ground.0) && before.ground.1 == ground.1);
+        let (mut open, mut left_out) = (Vec::new(), Vec::new());
+        for bucket in &arguments.bucket {
+            if let Some(known) =
+                known.and_then(|known| known.open.iter().find(|open| open.argument == *bucket))
+            {
+                open.push(Arc::clone(known));
+                continue;
+            }
+            match open_store(&bucket.url, address, chosen) {
+                // The other buckets are still served.
+                Err(failure) if arguments.bucket.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
+                    left_out.push(format!("the bucket {} is not served: {}", bucket.name, failure.message));
+                }
+                source => {
+                    let shared = (&cache, dir.as_path(), &self.objects);
+                    open.push(Arc::new(OpenBucket::new(
+                        bucket,
+                        source?,
+                        (chosen, worker),
+                        shared,
+                        &self.runtime,
+                    )?));
+                }
+            }
+        }
+        for what in &left_out {
+            notes.say(what);
+        }
+        if arguments.bucket.iter().any(|bucket| bucket.name == iceberg_rest::FIRST) {
+            notes.say(&format!(
+                "a bucket is called {}, so there are no tables for SQL here",
+                iceberg_rest::FIRST
+            ));
+        }
+        Ok(Buckets { open, left_out, cache: Some((cache, dir, arguments.cache_size)), ground })
+    }
+
+    /// Returns the endpoint for open buckets, and tells the catalog of them. `served` is the dataset of `--plan`.
+    pub(super) fn serve(
+        &self,
+        buckets: Buckets,
+        served: Option<&Arc<Output>>,
+        before: Option<&Engines>,
+    ) -> Engines {
+        if let Some((cache, _, bytes_max)) = &buckets.cache {
+            cache.set_bytes_max(*bytes_max);
+        }
+        self.catalog.set_buckets(buckets.open.iter().map(|bucket| Arc::clone(&bucket.catalogued)).collect());
+        let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
+        let mut endpoint = Endpoint::new(all).with_server(self.server.clone());
+        endpoint = self.keys.iter().cloned().fold(endpoint, Endpoint::with_keys);
+        endpoint = before.iter().map(|before| &before.endpoint).fold(endpoint, Endpoint::counting_on);
+        if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
+            endpoint = endpoint.with_route(iceberg_rest::FIRST, self.rest.route());
+        }
+        // A socket from systemd is there without buckets too.
+        let address = self.address.filter(|_| !buckets.open.is_empty() || !buckets.left_out.is_empty());
+        Engines { endpoint, address, buckets }
+    }
+}
+
+impl Engines {
+    /// Returns the cache, and the most bytes that it may have.
+    pub(super) fn cache(&self) -> Option<(&Cache, u64)> {
+        self.buckets.cache.as_ref().map(|(cache, _, bytes_max)| (cache, *bytes_max))
+    }
+
+    pub(super) fn answers_from_memory(&self) -> u64 {
+        self.buckets.open.iter().map(|bucket| bucket.state.outage.answers_from_memory()).sum()
+    }
+
+    pub(super) fn troubles(&self) -> Vec<Trouble> {
+        let advice = "mount its disk or make the directory, and reload the service";
+        let left_out =
+            self.buckets.left_out.iter().map(|what| Trouble::new("bucket_refuses", what.clone(), advice));
+        left_out.chain(self.buckets.open.iter().filter_map(|bucket| bucket.state.trouble())).collect()
+    }
+}
+
+fn open_cache(chosen: &Chosen, dir: &std::path::Path) -> Outcome<Cache> {
+    let mut options = CacheOptions::default();
+    options.bytes_max = chosen.arguments.cache_size;
+    options.free_bytes_min = chosen.settings.hold_options()?.limits.free_bytes_min;
+    Cache::open(dir, options).map_err(|error| Failure::io("opening the cache", &error))
+}

@@ -1,0 +1,153 @@
+//! `Source`: the store behind a bucket that is served.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use buckets::{Access, Outage, Trust};
+use host::Disk;
+use http_server::is_this_machine;
+use object_cache::{Copies, LocalCopy};
+use object_store::local::LocalFileSystem;
+use object_store::prefix::PrefixStore;
+use object_store::{BackoffConfig, ObjectMeta, ObjectStoreExt, RetryConfig};
+use tokio::runtime::Handle;
+use url::Url;
+
+use crate::exit::{Failure, Outcome};
+use crate::secrets::without_secrets;
+use crate::server::chosen::Chosen;
+use crate::server::peers::layered_store::AnyStore;
+
+/// How long a request is tried. Engines give up if the first byte takes longer than 3 s to 30 s, and then ask
+/// again.
+const TRYING_MAX: Duration = Duration::from_secs(20);
+const TRIES_MAX: usize = 8;
+
+/// If a store sends nothing for this long in the middle of an answer, the request is repeated, or fails.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Variables that may name the S3 endpoint. The first one that is set counts.
+const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+
+/// A store that can be read.
+#[derive(Debug)]
+pub(super) struct Source {
+    /// Sources with the same name have the same objects.
+    pub(super) name: String,
+    pub(super) store: AnyStore,
+    pub(super) outage: Arc<Outage>,
+    /// For a directory: its files, which are read in place.
+    pub(super) files: Option<Arc<dyn Copies>>,
+}
+
+pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome<Source> {
+    let arguments = &chosen.arguments;
+    let endpoint = arguments.source.as_ref();
+    if url.scheme() == "file" {
+        return open_directory(url);
+    }
+    if url.scheme() == "s3" && s3_endpoint(endpoint).is_some_and(|source| leads_to(&source, own)) {
+        let message = format!("the buckets would be read from http://{own}, which is this endpoint itself");
+        return Err(Failure::usage(message).hint(
+            "AWS_ENDPOINT_URL is for engines; say with --source where the buckets are, such as https://s3.eu-west-1.amazonaws.com",
+        ));
+    }
+    let trust = || Trust::read(&chosen.settings.source_options().ca_files).map_err(Failure::usage);
+    let access = Access {
+        silence_max: Some(SILENCE_MAX),
+        endpoint: endpoint.map(|url| url.as_str().trim_end_matches('/').to_owned()),
+        retry: RetryConfig {
+            backoff: BackoffConfig {
+                init_backoff: Duration::from_millis(50),
+                max_backoff: Duration::from_secs(2),
+                base: 2.,
+            },
+            max_retries: TRIES_MAX,
+            retry_timeout: TRYING_MAX,
+        },
+        connector: trust()?,
+    };
+    // Another client for the same store, which finds out soon whether it can be reached.
+    let impatient = Access {
+        endpoint: access.endpoint.clone(),
+        retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
+        connector: trust()?.impatient(),
+        ..Access::default()
+    };
+    let bucket = url.host_str().unwrap_or_default();
+    let open = |access| {
+        let store = buckets::Settings::from_environment().open(url.scheme(), bucket, access);
+        store.map_err(|error| Failure::usage(error.to_string()))
+    };
+    let store = open(access)?;
+    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(impatient)?));
+    let prefix = object_store::path::Path::from_url_path(url.path())
+        .map_err(|error| Failure::usage(format!("{}: {error}", without_secrets(url.as_str()))))?;
+    let name = format!("{} at {}", without_secrets(url.as_str()), endpoint.map_or("", Url::as_str));
+    let store: AnyStore =
+        if prefix.as_ref().is_empty() { store } else { Arc::new(PrefixStore::new(store, prefix)) };
+    Ok(Source { name, store, outage, files: None })
+}
+
+fn open_directory(url: &Url) -> Outcome<Source> {
+    let path = url.to_file_path().map_err(|()| Failure::usage(format!("{url} is no directory")))?;
+    let wrong = |error: &dyn std::fmt::Display| {
+        Failure::usage(format!("{} cannot be served: {error}", path.display()))
+    };
+    if !path.is_dir() {
+        return Err(wrong(&"there is no such directory"));
+    }
+    let store = LocalFileSystem::new_with_prefix(&path).map_err(|error| wrong(&error))?;
+    let disk = Disk::open(&path).map_err(|error| wrong(&error))?;
+    let store: AnyStore = Arc::new(store);
+    let files = Arc::new(Directory { disk, store: Arc::clone(&store) });
+    let outage = Arc::new(Outage::impossible());
+    Ok(Source { name: url.to_string(), store, outage, files: Some(files) })
+}
+
+fn s3_endpoint(given: Option<&Url>) -> Option<Url> {
+    let set = || ENDPOINT_VARIABLES.iter().find_map(|name| Url::parse(&std::env::var(name).ok()?).ok());
+    given.cloned().or_else(set)
+}
+
+fn leads_to(source: &Url, own: SocketAddr) -> bool {
+    let is_here = source.host_str().is_some_and(|name| is_this_machine(name) || name.ends_with(".localhost"));
+    is_here && source.port_or_known_default() == Some(own.port())
+}
+
+/// The files of a directory. An open file keeps its contents when another one replaces it.
+#[derive(Debug)]
+struct Directory {
+    disk: Disk,
+    store: AnyStore,
+}
+
+impl Copies for Directory {
+    fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
+        let file = self.disk.open_file(Path::new(meta.location.as_ref())).ok()?;
+        // Asked after the file was opened: if the version still matches now, the open file has that version.
+        let now = Handle::current().block_on(self.store.head(&meta.location)).ok()?;
+        (now.e_tag == meta.e_tag).then(|| LocalCopy::new(file, ()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_that_is_this_one_is_found() {
+        let own: SocketAddr = "127.0.0.1:9000".parse().unwrap();
+        for (url, is_own) in [
+            ("http://localhost:9000", true),
+            ("http://127.0.0.1:9000/", true),
+            ("http://[::1]:9000", true),
+            ("http://127.0.0.1:9001", false),
+            ("https://s3.example:9000", false),
+        ] {
+            assert_eq!(leads_to(&Url::parse(url).unwrap(), own), is_own, "{url}");
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! `FieldIds`: the number and the type of each column of each table. They stay the same when a plan changes:
+//! readers of Iceberg find columns by their numbers, and no engine opens a table in which a column has two
+//! types.
+//!
+//! Both are written to the store before the first file that uses them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use chunk_store::{Error, Manifest, ManifestChain, Store};
+use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use serde::{Deserialize, Serialize};
+
+use crate::files::parquet_file::stored_schema;
+use crate::plan::Plan;
+use crate::rows::tables::schemas;
+use crate::values::column::TypeSet;
+
+/// Returns the name of an object with columns. Each object has all columns of the previous one, in the same
+/// places.
+fn object_name(number: u64) -> String {
+    format!("manifests/columns-{number}.json")
+}
+
+/// Prevents a foreign object from filling the memory.
+const OBJECT_BYTES_MAX: u64 = 64 << 20;
+
+/// How often another sealer may write first before this one gives up, to try again later.
+const RACES_MAX: usize = 64;
+
+/// How many files are searched for the type of a column, in a store that does not name types. A column is
+/// mostly in the last chunk.
+const FILES_MAX: usize = 16;
+
+/// The columns of each file.
+pub(crate) type TableColumns = BTreeMap<String, Vec<TableColumn>>;
+
+/// Files with their schemas.
+type Files = Vec<(String, SchemaRef)>;
+
+/// A column of a table, as `columns-<n>.json` has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TableColumn {
+    /// The number of the items, if the column is a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) element: Option<u32>,
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    /// Empty while it is unknown, which only happens in stores of the first releases.
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+}
+
+/// What an object has of each column: its name in version 1, of the first releases, where a column's number
+/// is its place in the list, from 1 on. A [`TableColumn`] in version 2.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Columns<T> {
+    tables: BTreeMap<String, Vec<T>>,
+    version: u32,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    version: u32,
+}
+
+/// The columns of a store, as far as they were read.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FieldIds {
+    /// How many objects were read.
+    known: u64,
+    /// The types that the store's tables use.
+    pub(crate) types: TypeSet,
+    pub(crate) tables: TableColumns,
+}
+
+impl FieldIds {
+    /// Reads the columns of a store. If it has chunks but no object with columns, the first releases created
+    /// it.
+    pub(crate) fn of(chain: &ManifestChain) -> Result<FieldIds, Error> {
+        let types = if chain.last().is_some() { TypeSet::First } else { TypeSet::Common };
+        let mut ids = FieldIds { types, ..FieldIds::default() };
+        ids.refresh(chain.store())?;
+        Ok(ids)
+    }
+
+    /// Like [`FieldIds::of`], and checks that the last chunk needs no object that is missing.
+    pub(crate) fn checked(chain: &ManifestChain) -> Result<FieldIds, Error> {
+        let ids = FieldIds::of(chain)?;
+        ids.expect_complete(chain, 1)?;
+        Ok(ids)
+    }
+
+    /// Checks that the newest chunks have no columns of an object that is missing. A substitute for it could
+    /// give their numbers to other columns.
+    fn expect_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
+        for chunk in chain.live().into_iter().rev().take(chunks) {
+            for file in chunk.files.keys() {
+                match stored_schema(chain.store(), chunk, file) {
+                    Ok(schema) => self.expect_known(chunk, file, &schema)?,
+                    // A lost file is reported to those who read it, and says nothing about the columns.
+                    Err(Error::Damaged { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no object follows one that is missing.
+    pub(crate) fn expect_no_later(&self, store: &Store) -> Result<(), Error> {
+        let number =
+            |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
+        let last = store.place().list("manifests", "columns")?.iter().filter_map(number).max();
+        let next = object_name(self.known + 1);
+        match last.filter(|last| *last > self.known + 1) {
+            // Sealers may have written both since the columns were read.
+            Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
+                Err(Error::damaged(next, format!("it is missing, and {} is there", object_name(last))))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that each numbered column of a file is listed with its number and its type.
+    pub(crate) fn expect_known(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
+        let known = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
+        for field in schema.fields() {
+            let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };
+            let (name, kind, path) = (field.name(), type_name(field.data_type()), chunk.object_name(file));
+            let Some(column) = known.iter().find(|column| column.name == *name) else {
+                let what =
+                    format!("it is missing: {path} has the column {name}, which no other object lists");
+                return Err(Error::damaged(object_name(self.known + 1), what));
+            };
+            // In stores of the first releases a column could change its type.
+            if column.id.to_string() != *id || (self.types == TypeSet::Common && column.kind != kind) {
+                let listed = format!("it has the column {name} as number {} and {}", column.id, column.kind);
+                let what = format!("{listed}, and {path} has it as number {id} and {kind}");
+                return Err(Error::damaged(object_name(self.known), what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads what was written since, and completes the types of all columns.
+    pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
+        self.refresh(chain.store())?;
+        self.read_types(chain, |_, _| true)?;
+        Ok(self)
+    }
+
+    /// Numbers the columns of a plan as sealing them now would do, without writing to the store.
+    ///
+    /// # Errors
+    /// Those of [`FieldIds::add_columns`].
+    pub(crate) fn foresee(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
+        let wanted = schemas(plan, self.types);
+        if let Some(tables) = self.with(chain, &wanted)? {
+            self.tables = tables;
+        }
+        Ok(())
+    }
+
+    /// Gives a number to each new column of some files, and writes it to the store. The columns may depend
+    /// on the types that the store's tables use.
+    ///
+    /// # Errors
+    /// [`Error::Plan`] when a column has another type than in the sealed chunks.
+    pub(crate) fn add_columns(
+        &mut self,
+        chain: &ManifestChain,
+        wanted: impl Fn(TypeSet) -> Files,
+    ) -> Result<(), Error> {
+        let store = chain.store();
+        for _ in 0..RACES_MAX {
+            // In the meantime another sealer may have begun the store in the form of the first releases.
+            let wanted = wanted(self.types);
+            let Some(tables) = self.with(chain, &wanted)? else { return Ok(()) };
+            let before = self.known;
+            self.refresh(store)?;
+            if self.known == before {
+                self.expect_no_later(store)?;
+                self.expect_complete(chain, FILES_MAX)?;
+                // If another sealer was first, its object is read next.
+                store.place().put_new(&object_name(self.known + 1), self.encode(tables).into())?;
+                self.refresh(store)?;
+            }
+        }
+        let what = "the numbers of columns: other writers were in the way".to_owned();
+        Err(Error::Store { what, is_transient: true })
+    }
+
+    /// Reads what was written since.
+    fn refresh(&mut self, store: &Store) -> Result<(), Error> {
+        loop {
+            let name = object_name(self.known + 1);
+            let Some(bytes) = store.place().get(&name, OBJECT_BYTES_MAX)? else { return Ok(()) };
+            let (types, tables) = decode(&bytes).map_err(|what| Error::damaged(&name, what))?;
+            let follows = self.known == 0 || types == self.types;
+            if !follows || !self.tables.iter().all(|(table, known)| continues(known, tables.get(table))) {
+                return Err(Error::damaged(name, "it does not follow the one before"));
+            }
+            (self.known, self.types, self.tables) = (self.known + 1, types, tables);
+        }
+    }
+
+    /// Reads the missing types of these columns from the files. Stores of the first releases do not name
+    /// them.
+    fn read_types(
+        &mut self,
+        chain: &ManifestChain,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> Result<(), Error> {
+        if self.types != TypeSet::First {
+            return Ok(());
+        }
+        for (table, known) in &mut self.tables {
+            let is_unknown = |column: &TableColumn| column.kind.is_empty() && is_wanted(table, &column.name);
+            let chunks = chain.live().into_iter().rev().filter(|chunk| chunk.files.contains_key(table));
+            for chunk in chunks.take(FILES_MAX) {
+                if !known.iter().any(is_unknown) {
+                    break;
+                }
+                let found = stored_schema(chain.store(), chunk, table)?;
+                for column in known.iter_mut().filter(|column| column.kind.is_empty()) {
+                    if let Ok(field) = found.field_with_name(&column.name) {
+                        column.kind = type_name(field.data_type());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the tables with these columns added; `None` if there is no new column.
+    fn with(&mut self, chain: &ManifestChain, wanted: &Files) -> Result<Option<TableColumns>, Error> {
+        let is_wanted = |table: &str, column: &str| {
+            wanted.iter().any(|(file, schema)| file == table && schema.column_with_name(column).is_some())
+        };
+        self.read_types(chain, is_wanted)?;
+        let (mut tables, mut is_new) = (self.tables.clone(), false);
+        for (table, schema) in wanted {
+            let known = tables.entry(table.clone()).or_default();
+            for field in schema.fields() {
+                let kind = type_name(field.data_type());
+                if let Some(column) =
+                    known.iter_mut().find(|column| column.name.to_lowercase() == field.name().to_lowercase())
+                {
+                    column.check_same(table, field.name(), &kind)?;
+                    continue;
+                }
+                let next =
+                    known.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0) + 1;
+                let element = matches!(field.data_type(), DataType::List(_)).then_some(next + 1);
+                // The form of the first releases has a number for each column, but none for items.
+                let element = element.filter(|_| self.types == TypeSet::Common);
+                is_new = true;
+                known.push(TableColumn { element, id: next, name: field.name().clone(), kind });
+            }
+        }
+        Ok(is_new.then_some(tables))
+    }
+
+    /// Returns a table's schema with the numbers of its columns.
+    pub(crate) fn number(&self, table: &str, schema: &Schema) -> SchemaRef {
+        let known = self.tables.get(table).map(Vec::as_slice).unwrap_or_default();
+        let fields = schema.fields().iter().map(|field| {
+            let column = known.iter().find(|column| column.name == *field.name());
+            let field = Field::clone(field);
+            let field = match (field.data_type(), column.and_then(|column| column.element)) {
+                (DataType::List(items), Some(element)) => {
+                    let items = Field::clone(items).with_metadata(field_id(element));
+                    field.with_data_type(DataType::List(Arc::new(items)))
+                }
+                _ => field,
+            };
+            field.with_metadata(column.map(|column| field_id(column.id)).unwrap_or_default())
+        });
+        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+    }
+
+    /// Returns JSON in one line, with sorted keys.
+    fn encode(&self, tables: TableColumns) -> Vec<u8> {
+        let bytes = match self.types {
+            TypeSet::First => {
+                let names = |known: Vec<TableColumn>| known.into_iter().map(|column| column.name).collect();
+                let tables: BTreeMap<String, Vec<String>> =
+                    tables.into_iter().map(|(table, known)| (table, names(known))).collect();
+                serde_json::to_vec(&Columns { tables, version: 1 })
+            }
+            TypeSet::Common => serde_json::to_vec(&Columns { tables, version: 2 }),
+        };
+        let mut bytes = bytes.expect("texts and numbers become JSON");
+        bytes.push(b'\n');
+        bytes
+    }
+}
+
+fn field_id(number: u32) -> HashMap<String, String> {
+    HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), number.to_string())])
+}
+
+impl TableColumn {
+    /// Checks that a plan uses this column with the same name and type.
+    fn check_same(&self, table: &str, name: &str, kind: &str) -> Result<(), Error> {
+        let key = |part| format!("table.columns.{part} of {name} in {table}");
+        if self.name != name {
+            let what = format!(
+                "the chunks that are sealed have it as {}, and SQL ignores upper and lower case: keep that name, and say \
+                 with `from` where it is",
+                self.name
+            );
+            return Err(Error::plan(key("name"), what));
+        }
+        if !self.kind.is_empty() && self.kind != kind {
+            let what = format!(
+                "the chunks that are sealed have it as {}, and engines open no table with both that and {kind}: give the column \
+                 another name, and say with `from` where it is",
+                self.kind
+            );
+            return Err(Error::plan(key("type"), what));
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a list has all columns of an earlier one, in the same places.
+fn continues(before: &[TableColumn], after: Option<&Vec<TableColumn>>) -> bool {
+    let is_same = |(one, other): (&TableColumn, &TableColumn)| {
+        (one.id, one.element, &one.name) == (other.id, other.element, &other.name)
+    };
+    after.is_some_and(|after| after.len() >= before.len() && before.iter().zip(after).all(is_same))
+}
+
+fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
+    let wrong = |error: serde_json::Error| format!("no list of columns: {error}");
+    let Version { version } = serde_json::from_slice(bytes).map_err(wrong)?;
+    match version {
+        1 => {
+            let Columns::<String> { tables, .. } = serde_json::from_slice(bytes).map_err(wrong)?;
+            let column = |(id, name)| TableColumn { element: None, id, name, kind: String::new() };
+            let known = |names: Vec<String>| (1..).zip(names).map(column).collect();
+            Ok((TypeSet::First, tables.into_iter().map(|(table, names)| (table, known(names))).collect()))
+        }
+        2 => {
+            let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(wrong)?;
+            Ok((TypeSet::Common, tables))
+        }
+        other => Err(format!("it has version {other}, which a later program wrote")),
+    }
+}
+
+/// Returns a type as the store names it: by the values in a file, and not by the unit in which they came.
+fn type_name(of: &DataType) -> String {
+    match of {
+        DataType::Boolean => "bool".to_owned(),
+        DataType::Int64 => "i64".to_owned(),
+        DataType::UInt32 => "u32".to_owned(),
+        DataType::UInt64 => "u64".to_owned(),
+        DataType::Float64 => "f64".to_owned(),
+        DataType::Utf8 => "utf8".to_owned(),
+        DataType::Binary | DataType::LargeBinary => "binary".to_owned(),
+        DataType::Date32 => "date".to_owned(),
+        DataType::Timestamp(TimeUnit::Second, _) => "timestamp_s".to_owned(),
+        DataType::Timestamp(TimeUnit::Millisecond, _) => "timestamp_ms".to_owned(),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => "timestamp_us".to_owned(),
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => "timestamp_ns".to_owned(),
+        DataType::Decimal128(precision, scale) => format!("decimal({precision}, {scale})"),
+        DataType::List(items) => format!("list({})", type_name(items.data_type())),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,5 @@
+//! The Parquet files of a chunk, and the numbers of their columns.
+
+pub(crate) mod field_ids;
+pub(crate) mod parquet_file;
+pub(crate) mod scratch;

@@ -1,0 +1,157 @@
+//! `Scratch`: room for the files that only this process has. They are in memory up to a budget, and on a disk
+//! beyond it.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use host::Disk;
+
+/// Room for the files of unsealed records, and for the descriptions of tables. Nothing in it outlives the
+/// process. Cloning is cheap, and all clones share one budget.
+#[derive(Clone, Debug)]
+pub struct Scratch(Arc<Room>);
+
+#[derive(Debug)]
+struct Room {
+    memory_bytes_max: u64,
+    /// Without a disk, all files are in memory.
+    disk: Option<Disk>,
+    memory_bytes: AtomicU64,
+    disk_bytes: AtomicU64,
+    /// How many files were written to the disk. Each is named by its number.
+    written: AtomicU64,
+}
+
+/// The content of one file. Its room is free again when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub(crate) struct Blob(Arc<Stored>);
+
+#[derive(Debug)]
+struct Stored {
+    room: Arc<Room>,
+    len: u64,
+    content: Content,
+}
+
+#[derive(Debug)]
+enum Content {
+    InMemory(Bytes),
+    OnDisk(PathBuf),
+}
+
+impl Scratch {
+    /// Returns room in memory alone. Files of earlier snapshots go early when all files take more than this.
+    pub fn in_memory(bytes_max: u64) -> Scratch {
+        Scratch::new(bytes_max, None)
+    }
+
+    /// Returns room with at most this much in memory, and the rest in a directory. Removes the files that an
+    /// earlier process has left there, so the directory must serve no other purpose.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn on_disk(disk: Disk, memory_bytes_max: u64) -> io::Result<Scratch> {
+        for entry in disk.list(Path::new(""))? {
+            disk.remove_file(Path::new(&entry.name))?;
+        }
+        Ok(Scratch::new(memory_bytes_max, Some(disk)))
+    }
+
+    fn new(memory_bytes_max: u64, disk: Option<Disk>) -> Scratch {
+        let (memory_bytes, disk_bytes, written) = Default::default();
+        Scratch(Arc::new(Room { memory_bytes_max, disk, memory_bytes, disk_bytes, written }))
+    }
+
+    /// Returns how many bytes are in memory.
+    pub fn memory_bytes(&self) -> u64 {
+        self.0.memory_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many bytes are on the disk.
+    pub fn disk_bytes(&self) -> u64 {
+        self.0.disk_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the memory is beyond its budget, which only happens without a disk.
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.0.disk.is_none() && self.memory_bytes() > self.0.memory_bytes_max
+    }
+
+    pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
+        let (room, len) = (Arc::clone(&self.0), bytes.len() as u64);
+        let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
+        let Some(disk) = self.0.disk.as_ref().filter(|_| !fits) else {
+            // The caller's buffer may be much larger than its content, and the budget would not notice.
+            let content = Content::InMemory(Bytes::copy_from_slice(bytes));
+            return Ok(Blob(Arc::new(Stored { room, len, content })));
+        };
+        room.memory_bytes.fetch_sub(len, Ordering::Relaxed);
+        room.disk_bytes.fetch_add(len, Ordering::Relaxed);
+        let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
+        // It exists before the write, so that a file that fails halfway is removed.
+        let stored = Stored { room, len, content: Content::OnDisk(name.clone()) };
+        disk.create_file(&name)?.write_all_at(bytes, 0)?;
+        Ok(Blob(Arc::new(stored)))
+    }
+}
+
+impl Blob {
+    pub(crate) fn len(&self) -> u64 {
+        self.0.len
+    }
+
+    /// Returns whether a read waits for a disk.
+    pub(crate) fn is_on_disk(&self) -> bool {
+        matches!(self.0.content, Content::OnDisk(_))
+    }
+
+    /// Reads a range, which must lie within the file.
+    pub(crate) fn read(&self, range: Range<u64>) -> io::Result<Bytes> {
+        let index = |offset| usize::try_from(offset).map_err(io::Error::other);
+        let (start, end) = (index(range.start)?, index(range.end)?);
+        match (&self.0.content, &self.0.room.disk) {
+            (Content::InMemory(bytes), _) => Ok(bytes.slice(start..end)),
+            (Content::OnDisk(name), Some(disk)) => {
+                let mut bytes = vec![0; end - start];
+                disk.open_file(name)?.read_exact_at(&mut bytes, range.start)?;
+                Ok(bytes.into())
+            }
+            (Content::OnDisk(_), None) => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+}
+
+impl Drop for Stored {
+    fn drop(&mut self) {
+        if let (Content::OnDisk(name), Some(disk)) = (&self.content, &self.room.disk) {
+            // The next start removes a file that stays.
+            let _may_stay = disk.remove_file(name);
+            self.room.disk_bytes.fetch_sub(self.len, Ordering::Relaxed);
+        } else {
+            self.room.memory_bytes.fetch_sub(self.len, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use host::sim::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn files_beyond_the_budget_are_on_the_disk_until_they_are_dropped() {
+        let disk = SimDisk::new(1).disk();
+        let scratch = Scratch::on_disk(disk.clone(), 10).unwrap();
+        let blobs = [&b"12345678"[..], b"abcdef", b"xy"].map(|bytes| scratch.keep(bytes).unwrap());
+        assert_eq!((scratch.memory_bytes(), scratch.disk_bytes()), (10, 6));
+        assert_eq!(blobs[1].read(2..5).unwrap(), "cde");
+        drop(blobs);
+        assert_eq!((scratch.memory_bytes(), scratch.disk_bytes()), (0, 0));
+        assert!(disk.list(Path::new("")).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,95 @@
+//! Writes Avro files, as far as Iceberg's manifests need them: integers, texts, bytes, and lists in nullable
+//! fields.
+
+/// Rows in the binary form, one field after the other.
+#[derive(Debug, Default)]
+pub(crate) struct Rows {
+    bytes: Vec<u8>,
+}
+
+impl Rows {
+    /// Writes an `int` or a `long`.
+    pub(crate) fn number(&mut self, value: i64) {
+        let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
+        while rest > 0x7f {
+            self.bytes.push(0x80 | (rest & 0x7f) as u8);
+            rest >>= 7;
+        }
+        self.bytes.push((rest & 0x7f) as u8);
+    }
+
+    /// Writes a count. No count exceeds a `long`.
+    pub(crate) fn count(&mut self, value: u64) {
+        self.number(i64::try_from(value).unwrap_or(i64::MAX));
+    }
+
+    /// Writes a `string` or `bytes`.
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+        self.count(bytes.len() as u64);
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Begins the value of a nullable field: its type is the second in the union, after null.
+    pub(crate) fn some(&mut self) {
+        self.number(1);
+    }
+
+    /// Writes null as the value of a nullable field.
+    pub(crate) fn none(&mut self) {
+        self.number(0);
+    }
+
+    /// Writes an `array`, each item with `write`.
+    pub(crate) fn list<T>(&mut self, items: &[T], write: impl Fn(&mut Rows, &T)) {
+        if !items.is_empty() {
+            self.count(items.len() as u64);
+            for item in items {
+                write(self, item);
+            }
+        }
+        self.number(0);
+    }
+
+    /// Returns a file with these rows in one block.
+    pub(crate) fn file(self, schema: &str, metadata: &[(&str, &str)], count: u64) -> Vec<u8> {
+        // The mark between blocks: any 16 bytes that are unlikely to occur in the rows.
+        let digest = blake3::hash(&self.bytes);
+        let mark = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
+        let mut file = Rows { bytes: b"Obj\x01".to_vec() };
+        let all = [("avro.schema", schema), ("avro.codec", "null")];
+        let all: Vec<_> = all.iter().chain(metadata).collect();
+        file.list(&all, |file, (name, value)| {
+            file.bytes(name.as_bytes());
+            file.bytes(value.as_bytes());
+        });
+        file.bytes.extend_from_slice(mark);
+        if count > 0 {
+            file.count(count);
+            file.bytes(&self.bytes);
+            file.bytes.extend_from_slice(mark);
+        }
+        file.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_texts_are_as_the_specification_has_them() {
+        let mut rows = Rows::default();
+        for value in [0, -1, 1, -64, 64, i64::MIN] {
+            rows.number(value);
+        }
+        rows.bytes(b"foo");
+        rows.list(&[3, 27], |rows, item| rows.number(*item));
+        let wanted: &[&[u8]] = &[
+            &[0, 1, 2, 0x7f, 0x80, 1],
+            &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
+            &[6, 0x66, 0x6f, 0x6f],
+            &[4, 6, 0x36, 0],
+        ];
+        assert_eq!(rows.bytes, wanted.concat());
+    }
+}

@@ -1,0 +1,216 @@
+//! `ColumnRange`: the range of a column's values in a file, from the file's footer. Engines skip files by it.
+
+use std::cmp::Ordering;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use chunk_store::{Error, Manifest, Store};
+use parquet::basic::Type;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+
+use crate::files::field_ids::TableColumn;
+use crate::files::parquet_file::{CREATED_WITHOUT_NAN, footer};
+use crate::iceberg::dataset::Dataset;
+
+/// How many footers are read at most, the newest first. Engines skip older files by their blocks alone.
+const FILES_MAX: usize = 1 << 20;
+
+/// A single value, encoded as Iceberg does it.
+type Value = Box<[u8]>;
+
+/// The range of a column in a file. The values are encoded as Iceberg encodes single values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ColumnRange {
+    pub(crate) column: u32,
+    pub(crate) least: Box<[u8]>,
+    pub(crate) greatest: Box<[u8]>,
+    pub(crate) nulls: u64,
+}
+
+/// The ranges of a table's columns, for all files whose footers were read.
+#[derive(Debug, Default)]
+pub struct Footers {
+    /// By the path of the chunk.
+    known: HashMap<String, Vec<ColumnRange>>,
+    /// Grows with each addition.
+    pub(crate) version: u64,
+    /// The chunks whose footers are all known.
+    asked: Option<Arc<Vec<Manifest>>>,
+}
+
+/// Footers that were just read, by the paths of their chunks.
+#[derive(Debug)]
+pub struct ReadFooters(Vec<(String, Vec<ColumnRange>)>);
+
+impl Footers {
+    /// Returns the ranges for a chunk's file; `None` if its footer was not read.
+    pub(crate) fn of(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
+        self.known.get(&chunk.path).map(Vec::as_slice)
+    }
+
+    /// Returns the chunks whose footers are still to be read, as indices into the dataset, the newest first.
+    pub fn missing(&self, table: &str, dataset: &Dataset) -> Vec<usize> {
+        if self.asked.as_ref().is_some_and(|asked| Arc::ptr_eq(asked, &dataset.chunks)) {
+            return Vec::new();
+        }
+        let file = format!("{table}.parquet");
+        let is_missing = |chunk: &Manifest| {
+            chunk.files.get(&file).is_some_and(|entry| entry.rows > 0)
+                && !self.known.contains_key(&chunk.path)
+        };
+        let chunks = dataset.chunks.iter().enumerate().rev();
+        chunks.filter(|(_, chunk)| is_missing(chunk)).map(|(place, _)| place).take(FILES_MAX).collect()
+    }
+
+    /// Adds footers that were read.
+    pub fn add(&mut self, read: ReadFooters) {
+        self.known.extend(read.0);
+        self.version += 1;
+    }
+
+    /// Notes that no footer is missing, and forgets those of chunks that were replaced.
+    pub fn finish(&mut self, dataset: &Dataset) {
+        if self.known.len() > dataset.chunks.len() {
+            let counted: HashSet<&str> = dataset.chunks.iter().map(|chunk| chunk.path.as_str()).collect();
+            self.known.retain(|path, _| counted.contains(path.as_str()));
+        }
+        self.asked = Some(Arc::clone(&dataset.chunks));
+    }
+}
+
+impl Dataset {
+    /// Reads the footers of a table in some chunks. Blocks the thread.
+    ///
+    /// # Errors
+    /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
+    pub fn footers(&self, table: &str, store: &Store, places: &[usize]) -> Result<ReadFooters, Error> {
+        let file = format!("{table}.parquet");
+        let columns = self.tables.get(&file).map(Vec::as_slice).unwrap_or_default();
+        let chunks = places.iter().filter_map(|place| self.chunks.get(*place));
+        let read = chunks.map(|chunk| {
+            let footer = footer(store, chunk, &file)?;
+            Ok((chunk.path.clone(), column_ranges(&footer, columns)))
+        });
+        read.collect::<Result<_, Error>>().map(ReadFooters)
+    }
+}
+
+/// Returns the ranges of all columns whose values can be compared.
+fn column_ranges(metadata: &ParquetMetaData, columns: &[TableColumn]) -> Vec<ColumnRange> {
+    // NaN is neither less nor greater than another value, so only files without it have ranges.
+    let creator = metadata.file_metadata().created_by();
+    if !creator.is_some_and(|creator| CREATED_WITHOUT_NAN.contains(&creator)) {
+        return Vec::new();
+    }
+    columns.iter().filter_map(|column| column_range(metadata, column)).collect()
+}
+
+/// `None` if the range in some row group is unknown.
+fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<ColumnRange> {
+    let mut range: Option<(Value, Value)> = None;
+    let mut nulls = 0;
+    for group in metadata.row_groups() {
+        let is_it = |part: &&ColumnChunkMetaData| part.column_path().parts() == [column.name.as_str()];
+        let statistics = group.columns().iter().find(is_it)?.statistics()?;
+        let nulls_of_group = statistics.null_count_opt()?;
+        nulls += nulls_of_group;
+        // A row group with nothing but nulls has no range.
+        if i64::try_from(nulls_of_group) == Ok(group.num_rows()) {
+            continue;
+        }
+        let single = |value: Option<&[u8]>| single_value(&column.kind, statistics.physical_type(), value?);
+        let (low, high) = (single(statistics.min_bytes_opt())?, single(statistics.max_bytes_opt())?);
+        let (least, greatest) = range.unwrap_or_else(|| (low.clone(), high.clone()));
+        let is_less = |one: &[u8], other: &[u8]| order(&column.kind, one, other).map(Ordering::is_lt);
+        range = Some((
+            if is_less(&low, &least)? { low } else { least },
+            if is_less(&greatest, &high)? { high } else { greatest },
+        ));
+    }
+    let (mut least, mut greatest) = range?;
+    // SQL finds both zeros equal, and Iceberg's readers do not. So a range that ends with one has the other too.
+    let is_zero =
+        |value: &[u8]| column.kind == "f64" && order("f64", value, &[0; 8]) == Some(Ordering::Equal);
+    if is_zero(&least) {
+        least = (-0.0_f64).to_le_bytes().into();
+    }
+    if is_zero(&greatest) {
+        greatest = 0.0_f64.to_le_bytes().into();
+    }
+    Some(ColumnRange { column: column.id, least, greatest, nulls })
+}
+
+/// Returns a value of Parquet's statistics in the form of Iceberg. They only differ for decimals, which Iceberg
+/// has with the highest byte first, and in as few bytes as possible.
+fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Box<[u8]>> {
+    if !kind.starts_with("decimal") {
+        return Some(value.into());
+    }
+    let number = match stored {
+        Type::INT32 => i32::from_le_bytes(value.try_into().ok()?).into(),
+        Type::INT64 => i64::from_le_bytes(value.try_into().ok()?).into(),
+        _ => decimal(value)?,
+    };
+    let signs = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
+    number.to_be_bytes().get((signs as usize - 1) / 8..).map(Box::from)
+}
+
+/// Reads the digits of a decimal: a signed number with the highest byte first.
+fn decimal(value: &[u8]) -> Option<i128> {
+    let (first, rest) = value.split_first().filter(|_| value.len() <= 16)?;
+    Some(rest.iter().fold(first.cast_signed().into(), |number: i128, byte| number << 8 | i128::from(*byte)))
+}
+
+/// Compares two values in the form of Iceberg. `None` for the unsigned numbers of the first releases.
+fn order(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
+    fn of<const N: usize, T: PartialOrd>(read: fn([u8; N]) -> T, values: [&[u8]; 2]) -> Option<Ordering> {
+        let [one, other] = values;
+        read(one.try_into().ok()?).partial_cmp(&read(other.try_into().ok()?))
+    }
+    match kind {
+        "bool" | "utf8" | "binary" => Some(one.cmp(other)),
+        "date" => of(i32::from_le_bytes, [one, other]),
+        "i64" | "timestamp_us" => of(i64::from_le_bytes, [one, other]),
+        "f64" => of(f64::from_le_bytes, [one, other]),
+        _ if kind.starts_with("decimal") => Some(decimal(one)?.cmp(&decimal(other)?)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{Float64Array, RecordBatch};
+    use parquet::arrow::ArrowWriter;
+    use parquet::file::properties::WriterProperties;
+
+    use super::*;
+
+    #[test]
+    fn a_decimal_has_its_highest_byte_first_and_no_byte_too_many() {
+        for (number, bytes) in
+            [(0, &[0][..]), (127, &[127]), (128, &[0, 128]), (-1, &[255]), (-129, &[255, 127])]
+        {
+            let found = single_value("decimal(12, 2)", Type::INT64, &i64::to_le_bytes(number)).unwrap();
+            assert_eq!((&*found, decimal(&found)), (bytes, Some(number.into())));
+        }
+    }
+
+    #[test]
+    fn a_column_has_ends_in_files_of_each_version_that_wrote_no_nan() {
+        let column = TableColumn { id: 1, element: None, name: "price".to_owned(), kind: "f64".to_owned() };
+        for (creator, has_ends) in [
+            ("loghold sealer 2", false),
+            ("loghold sealer 3", true),
+            ("loghold sealer 4", true),
+            ("loghold sealer 5", true),
+        ] {
+            let prices = Arc::new(Float64Array::from(vec![0.5, 2.5]));
+            let rows = RecordBatch::try_from_iter([("price", prices as _)]).unwrap();
+            let properties = WriterProperties::builder().set_created_by(creator.to_owned()).build();
+            let mut writer = ArrowWriter::try_new(Vec::new(), rows.schema(), Some(properties)).unwrap();
+            writer.write(&rows).unwrap();
+            let found = column_ranges(&writer.close().unwrap(), std::slice::from_ref(&column));
+            assert_eq!(!found.is_empty(), has_ends, "{creator}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! `Dataset`: the tables of a dataset at one moment. `SealedTables`: those of a store without its log.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
+use host::Clock;
+
+use crate::files::field_ids::{FieldIds, TableColumns};
+use crate::files::scratch::Blob;
+use crate::plan::REJECTED;
+
+/// The tables of a dataset at one moment: their files and columns. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Dataset {
+    pub(crate) name: Option<Arc<str>>,
+    pub(crate) tables: Arc<TableColumns>,
+    /// Ordered by their blocks.
+    pub(crate) chunks: Arc<Vec<Manifest>>,
+    /// The unsealed records in order, as if they were chunks.
+    pub(crate) head: Vec<Arc<PartFiles>>,
+    /// The number of the first manifest that was not read.
+    pub(crate) sequence: u64,
+    /// A time at which the tables had exactly these rows.
+    pub(crate) seen_at: Option<SystemTime>,
+}
+
+/// The files of some unsealed records, and the manifest that a chunk of them would have.
+#[derive(Debug)]
+pub(crate) struct PartFiles {
+    pub(crate) manifest: Manifest,
+    pub(crate) files: Vec<(String, Blob)>,
+}
+
+impl Dataset {
+    /// Returns the name of the dataset; `None` if it has neither records nor a plan.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// Returns the names of its tables, without the one for rejected records.
+    pub fn tables(&self) -> impl Iterator<Item = &str> {
+        self.all_tables().filter(|name| !name.starts_with('_'))
+    }
+
+    /// Returns the names of its tables, with `_rejected` for the records that fit no other.
+    pub fn all_tables(&self) -> impl Iterator<Item = &str> {
+        self.tables.keys().filter_map(|file| file.strip_suffix(".parquet"))
+    }
+
+    /// Returns the sealed chunks in order.
+    pub fn chunks(&self) -> &[Manifest] {
+        &self.chunks
+    }
+
+    /// Returns the number of rows in a table.
+    pub fn rows(&self, table: &str) -> u64 {
+        self.rows_in(&format!("{table}.parquet"))
+    }
+
+    /// Returns the number of records that fit no table.
+    pub fn rejected(&self) -> u64 {
+        self.rows_in(REJECTED)
+    }
+
+    fn rows_in(&self, file: &str) -> u64 {
+        self.manifests().filter_map(|chunk| chunk.files.get(file)).map(|file| file.rows).sum()
+    }
+
+    /// Returns the chunks, and then the parts of the head.
+    pub(crate) fn manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
+        self.chunks.iter().chain(self.head.iter().map(|part| &part.manifest))
+    }
+}
+
+/// The tables of a sealed store. What was read stays, so that the next look only reads what is new.
+#[derive(Debug)]
+pub struct SealedTables {
+    pub(crate) chain: ManifestChain,
+    field_ids: Option<FieldIds>,
+    /// The tables at the last look.
+    known: Dataset,
+}
+
+impl SealedTables {
+    /// Opens the tables of a store. Nothing is read yet.
+    pub fn of(store: &Store) -> SealedTables {
+        SealedTables { chain: ManifestChain::of(store), field_ids: None, known: Dataset::default() }
+    }
+
+    /// Returns the tables as they are now. Waits for the store, and blocks the thread.
+    ///
+    /// # Errors
+    /// [`Error::Store`], [`Error::Damaged`].
+    pub fn look(&mut self) -> Result<Dataset, Error> {
+        self.refresh()?;
+        if self.field_ids.is_none() {
+            Origin::expect_all_manifests(&mut self.chain)?;
+        }
+        Ok(Dataset { seen_at: Some(Clock::system().wall()), ..self.dataset()? })
+    }
+
+    /// Reads the new manifests. Returns true if it had to begin anew, because the store was removed or restored
+    /// and no longer has the last known manifest.
+    pub(crate) fn refresh(&mut self) -> Result<bool, Error> {
+        let store = self.chain.store().clone();
+        let is_anew = match self.chain.last() {
+            Some(last) => store.manifest(last.sequence)?.as_ref() != Some(last),
+            None => false,
+        };
+        if is_anew {
+            *self = SealedTables::of(&store);
+        }
+        self.chain.refresh().map(|()| is_anew)
+    }
+
+    /// Returns the columns of the last [`SealedTables::dataset`].
+    pub(crate) fn field_ids(&self) -> FieldIds {
+        self.field_ids.clone().unwrap_or_default()
+    }
+
+    /// Returns the chunks that the chain has, after it was read to its end.
+    pub(crate) fn dataset(&mut self) -> Result<Dataset, Error> {
+        let chain = &self.chain;
+        if self.known.sequence != chain.next_sequence() {
+            // The first chunk decides which types the store has.
+            let known = self.field_ids.take().filter(|_| self.known.sequence > 1);
+            let known = known.map_or_else(|| FieldIds::checked(chain), Ok)?;
+            let field_ids = self.field_ids.insert(known.refreshed(chain)?);
+            self.known = Dataset {
+                name: chain.last().map(|last| last.dataset.as_str().into()),
+                tables: Arc::new(field_ids.tables.clone()),
+                chunks: Arc::new(chain.live().into_iter().cloned().collect()),
+                sequence: chain.next_sequence(),
+                ..Dataset::default()
+            };
+        }
+        Ok(self.known.clone())
+    }
+}

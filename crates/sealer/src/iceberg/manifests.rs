@@ -1,0 +1,188 @@
+//! Writes Iceberg's manifests, which list the files of a table, and the list of these manifests.
+
+use blake3::Hasher;
+use bytes::Bytes;
+use chunk_store::{FileEntry, Manifest};
+
+use crate::files::field_ids::TableColumn;
+use crate::iceberg::avro::Rows;
+use crate::iceberg::column_ranges::{ColumnRange, Footers};
+use crate::iceberg::schema::Schema;
+
+/// A manifest. It names no snapshot, so all snapshots with these files share its bytes.
+#[derive(Clone, Debug)]
+pub(crate) struct Made {
+    /// It depends on the content alone.
+    pub(crate) digest: String,
+    pub(crate) bytes: Bytes,
+    pub(crate) files: u64,
+    pub(crate) rows: u64,
+}
+
+/// The data that all manifests of a table share.
+pub(crate) struct Description<'a> {
+    pub(crate) file: &'a str,
+    pub(crate) location: &'a str,
+    pub(crate) columns: &'a [TableColumn],
+    pub(crate) schema: &'a Schema,
+    pub(crate) footers: &'a Footers,
+}
+
+impl Description<'_> {
+    /// Returns the digest of the manifest for these chunks.
+    pub(crate) fn digest(&self, block: &[&Manifest]) -> String {
+        let mut hasher = Hasher::new();
+        for part in [self.location, &self.schema.json.to_string()] {
+            hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
+        }
+        for chunk in block {
+            let has_footer = self.footers.of(chunk).is_some();
+            hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_footer.into()]);
+        }
+        hasher.finalize().to_hex().chars().take(32).collect()
+    }
+
+    pub(crate) fn manifest(&self, block: &[&Manifest], digest: String) -> Made {
+        let (mut entries, mut files, mut rows) = (Rows::default(), 0, 0);
+        for chunk in block {
+            if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
+                self.write(&mut entries, chunk, entry);
+                (files, rows) = (files + 1, rows + entry.rows);
+            }
+        }
+        let (schema, id) = (self.schema.json.to_string(), self.schema.id.to_string());
+        let metadata = [
+            ("schema", schema.as_str()),
+            ("schema-id", &id),
+            ("partition-spec", "[]"),
+            ("partition-spec-id", "0"),
+            ("format-version", "2"),
+            ("content", "data"),
+        ];
+        Made { digest, bytes: entries.file(ENTRY_SCHEMA, &metadata, files).into(), files, rows }
+    }
+
+    fn write(&self, entries: &mut Rows, chunk: &Manifest, entry: &FileEntry) {
+        const ADDED: i64 = 1;
+        const DATA: i64 = 0;
+        entries.number(ADDED);
+        // The snapshot and two sequence numbers are null, so the entry inherits them from the list.
+        (0..3).for_each(|_| entries.none());
+        entries.number(DATA);
+        entries.bytes(format!("{}/{}", self.location, chunk.object_name(self.file)).as_bytes());
+        entries.bytes(b"PARQUET");
+        entries.count(entry.rows);
+        entries.count(entry.bytes);
+        let ranges = self.column_ranges(chunk);
+        let mut map = |ranges: &[ColumnRange], write: &dyn Fn(&mut Rows, &ColumnRange)| {
+            entries.some();
+            entries.list(ranges, |entries, range| {
+                entries.count(range.column.into());
+                write(entries, range);
+            });
+        };
+        // The sizes of the columns, and below the counts of NaN, are optional. PyIceberg's tables of metadata fail
+        // unless there is an empty map.
+        map(&[], &|_, _| {});
+        // The number of values, and how many of them are null.
+        map(&ranges, &|entries, _| entries.count(entry.rows));
+        map(&ranges, &|entries, range| entries.count(range.nulls));
+        map(&[], &|_, _| {});
+        map(&ranges, &|entries, range| entries.bytes(&range.least));
+        map(&ranges, &|entries, range| entries.bytes(&range.greatest));
+    }
+
+    /// Returns the ranges of a file's columns. If the footer is unknown, only the ranges of blocks and
+    /// records are returned, from the chunk's manifest.
+    fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
+        if let Some(ranges) = self.footers.of(chunk).filter(|ranges| !ranges.is_empty()) {
+            return ranges.to_vec();
+        }
+        let ranges = self.columns.iter().filter_map(|column| {
+            let (least, greatest) = match column.name.as_str() {
+                "block_number" => (chunk.first_block, chunk.last_block),
+                "transid" => (chunk.first_transid, chunk.last_transid),
+                _ => return None,
+            };
+            let [least, greatest] = [least, greatest].map(|value| value.to_le_bytes().into());
+            Some(ColumnRange { column: column.id, least, greatest, nulls: 0 })
+        });
+        ranges.collect()
+    }
+}
+
+/// Returns the list of a snapshot's manifests, which are given with their URLs. The snapshot has added them all.
+pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u64)) -> Vec<u8> {
+    let mut list = Rows::default();
+    for (url, made) in manifests {
+        list.bytes(url.as_bytes());
+        list.count(made.bytes.len() as u64);
+        // The partition spec, and the content type for data.
+        list.number(0);
+        list.number(0);
+        list.count(sequence);
+        list.count(sequence);
+        list.number(snapshot);
+        // The number of files that were added, that existed and that were deleted, then the same for rows.
+        for count in [made.files, 0, 0, made.rows, 0, 0] {
+            list.count(count);
+        }
+        // No partitions.
+        list.number(0);
+    }
+    let (snapshot, sequence) = (snapshot.to_string(), sequence.to_string());
+    let metadata = [
+        ("snapshot-id", snapshot.as_str()),
+        ("parent-snapshot-id", "null"),
+        ("sequence-number", &sequence),
+        ("format-version", "2"),
+    ];
+    list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
+}
+
+const ENTRY_SCHEMA: &str = r#"{"type":"record","name":"manifest_entry","fields":[
+{"name":"status","type":"int","field-id":0},
+{"name":"snapshot_id","type":["null","long"],"default":null,"field-id":1},
+{"name":"sequence_number","type":["null","long"],"default":null,"field-id":3},
+{"name":"file_sequence_number","type":["null","long"],"default":null,"field-id":4},
+{"name":"data_file","field-id":2,"type":{"type":"record","name":"r2","fields":[
+{"name":"content","type":"int","field-id":134},
+{"name":"file_path","type":"string","field-id":100},
+{"name":"file_format","type":"string","field-id":101},
+{"name":"partition","type":{"type":"record","name":"r102","fields":[]},"field-id":102},
+{"name":"record_count","type":"long","field-id":103},
+{"name":"file_size_in_bytes","type":"long","field-id":104},
+{"name":"column_sizes","default":null,"field-id":108,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k117_v118","fields":[{"name":"key","type":"int","field-id":117},{"name":"value","type":"long","field-id":118}]}}]},
+{"name":"value_counts","default":null,"field-id":109,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k119_v120","fields":[{"name":"key","type":"int","field-id":119},{"name":"value","type":"long","field-id":120}]}}]},
+{"name":"null_value_counts","default":null,"field-id":110,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k121_v122","fields":[{"name":"key","type":"int","field-id":121},{"name":"value","type":"long","field-id":122}]}}]},
+{"name":"nan_value_counts","default":null,"field-id":137,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k138_v139","fields":[{"name":"key","type":"int","field-id":138},{"name":"value","type":"long","field-id":139}]}}]},
+{"name":"lower_bounds","default":null,"field-id":125,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k126_v127","fields":[{"name":"key","type":"int","field-id":126},{"name":"value","type":"bytes","field-id":127}]}}]},
+{"name":"upper_bounds","default":null,"field-id":128,"type":["null",{"type":"array","logicalType":"map","items":
+{"type":"record","name":"k129_v130","fields":[{"name":"key","type":"int","field-id":129},{"name":"value","type":"bytes","field-id":130}]}}]}
+]}}]}"#;
+
+const LIST_SCHEMA: &str = r#"{"type":"record","name":"manifest_file","fields":[
+{"name":"manifest_path","type":"string","field-id":500},
+{"name":"manifest_length","type":"long","field-id":501},
+{"name":"partition_spec_id","type":"int","field-id":502},
+{"name":"content","type":"int","field-id":517},
+{"name":"sequence_number","type":"long","field-id":515},
+{"name":"min_sequence_number","type":"long","field-id":516},
+{"name":"added_snapshot_id","type":"long","field-id":503},
+{"name":"added_files_count","type":"int","field-id":504},
+{"name":"existing_files_count","type":"int","field-id":505},
+{"name":"deleted_files_count","type":"int","field-id":506},
+{"name":"added_rows_count","type":"long","field-id":512},
+{"name":"existing_rows_count","type":"long","field-id":513},
+{"name":"deleted_rows_count","type":"long","field-id":514},
+{"name":"partitions","default":null,"field-id":507,"type":["null",{"type":"array","element-id":508,"items":
+{"type":"record","name":"r508","fields":[
+{"name":"contains_null","type":"boolean","field-id":509},
+{"name":"contains_nan","type":["null","boolean"],"default":null,"field-id":518},
+{"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},
+{"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}"#;

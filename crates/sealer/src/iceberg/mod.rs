@@ -1,0 +1,9 @@
+//! Describes the tables of a dataset in the form of Iceberg.
+
+pub(crate) mod avro;
+pub(crate) mod column_ranges;
+pub(crate) mod dataset;
+pub(crate) mod manifests;
+pub(crate) mod schema;
+pub(crate) mod static_files;
+pub(crate) mod table;

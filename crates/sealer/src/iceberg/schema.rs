@@ -1,0 +1,47 @@
+//! The columns of a table in the form of Iceberg.
+
+use serde_json::{Value, json};
+
+use crate::files::field_ids::TableColumn;
+
+/// The columns of a table, as its metadata has them.
+#[derive(Debug)]
+pub(crate) struct Schema {
+    /// It grows with each change of the columns.
+    pub(crate) id: u32,
+    pub(crate) last_column: u32,
+    pub(crate) json: Value,
+    /// The numbers of the columns by their names, for files of the first releases, which contain no numbers.
+    pub(crate) names: String,
+}
+
+impl Schema {
+    pub(crate) fn of(columns: &[TableColumn]) -> Schema {
+        let last_column = columns.iter().map(|column| column.element.unwrap_or(column.id)).max().unwrap_or(0);
+        let fields = columns.iter().map(|column| {
+            let is_required = ["block_number", "transid"].contains(&column.name.as_str());
+            json!({"id": column.id, "name": column.name, "required": is_required, "type": kind(&column.kind, column.element)})
+        });
+        let json = json!({"type": "struct", "schema-id": last_column, "fields": fields.collect::<Vec<_>>()});
+        let names = columns.iter().map(|column| json!({"field-id": column.id, "names": [column.name]}));
+        Schema { id: last_column, last_column, json, names: names.collect::<Value>().to_string() }
+    }
+}
+
+/// Returns the Iceberg type for a type in `columns-<n>.json`. Iceberg has no unsigned numbers, and no times
+/// finer than microseconds.
+fn kind(name: &str, element: Option<u32>) -> Value {
+    if let Some(items) = name.strip_prefix("list(").and_then(|rest| rest.strip_suffix(')')) {
+        let items = kind(items, None);
+        return json!({"type": "list", "element-id": element.unwrap_or(0), "element": items, "element-required": false});
+    }
+    match name {
+        "bool" => "boolean".into(),
+        "i64" | "u32" | "u64" => "long".into(),
+        "f64" => "double".into(),
+        "utf8" => "string".into(),
+        "timestamp_s" | "timestamp_ms" | "timestamp_us" | "timestamp_ns" => "timestamptz".into(),
+        // `binary`, `date` and `decimal(P, S)` have the same names.
+        other => other.into(),
+    }
+}

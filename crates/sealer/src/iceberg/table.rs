@@ -1,0 +1,353 @@
+//! Describes a table of a dataset in the form of Iceberg. The description is made again for each look.
+//!
+//! Only the chain of manifests and the log decide what a table contains. The names of the objects depend on their
+//! content, so an object never changes, and engines can cache it.
+//!
+//! A description has no history. Its one snapshot has no parent and adds all files, so an incremental scan from
+//! the beginning has all rows, and one from an earlier snapshot fails. So does time travel.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::mem;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use bytes::Bytes;
+use chunk_store::Manifest;
+use serde_json::{Value, json};
+
+use crate::files::field_ids::TableColumn;
+use crate::iceberg::column_ranges::Footers;
+use crate::iceberg::dataset::Dataset;
+use crate::iceberg::manifests::{Description, Made, list};
+use crate::iceberg::schema::Schema;
+
+/// How many chunks share a manifest: 4,096 as long as there are so many, then 256. Such a manifest stays the
+/// same until some of its chunks are compacted. The remaining chunks share the last one.
+const LONG_BLOCK: usize = 4_096;
+const SHORT_BLOCK: usize = 256;
+
+/// The time of the table's last update. `DuckDB` refuses a table that was updated after its transaction began.
+const LONG_AGO_MS: i64 = 1_262_304_000_000;
+
+/// The id of the snapshot that stands for all earlier times. No other has it.
+const THE_PAST: i64 = 1;
+
+/// A table, and the objects that its description names.
+#[derive(Debug)]
+pub struct IcebergTable {
+    /// The id of its content.
+    pub snapshot: i64,
+    /// The number of its files.
+    pub files: u64,
+    /// The number of its rows.
+    pub rows: u64,
+    /// The metadata, in the form in which a catalog returns it.
+    pub metadata: Value,
+    /// The name of the object with the same metadata.
+    pub metadata_name: String,
+    /// The name of the list of manifests, which engines read before any rows.
+    pub list_name: String,
+    /// All objects with their names, relative to the table's location.
+    pub objects: Vec<(String, Bytes)>,
+}
+
+/// The manifests and footers of earlier descriptions, which are used again.
+#[derive(Debug, Default)]
+pub struct IcebergManifests {
+    /// The footers that were read. For a file without one, a manifest only has the range of its blocks and
+    /// records.
+    pub footers: Footers,
+    /// The manifests of the sealed chunks, and the data that they were made from.
+    sealed: Vec<Made>,
+    basis: Option<Basis>,
+    /// The last snapshot, and when it was first seen, in milliseconds since 1970.
+    dated: Option<(i64, i64)>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Basis {
+    chunks: Arc<Vec<Manifest>>,
+    columns: Vec<TableColumn>,
+    location: String,
+    /// The version of the footers.
+    footers: u64,
+}
+
+/// The one snapshot of a description.
+struct Snapshot {
+    id: i64,
+    sequence: u64,
+    time_ms: i64,
+    list_url: String,
+    files: u64,
+    rows: u64,
+}
+
+impl Dataset {
+    /// Describes one of [its tables](Dataset::all_tables). Its files are below the URL `location`. `None` if
+    /// there is no such table.
+    pub fn iceberg(
+        &self,
+        table: &str,
+        location: &str,
+        manifests: &mut IcebergManifests,
+    ) -> Option<IcebergTable> {
+        let file = format!("{table}.parquet");
+        let columns = self.tables.get(&file)?;
+        let schema = Schema::of(columns);
+        let made = manifests.of(self, &file, location, (columns, &schema));
+        // It grows with each record and with each manifest of the store.
+        let sequence = self.sequence + self.manifests().next_back().map_or(0, |last| last.last_transid);
+        let digests: Vec<&str> = made.iter().map(|made| made.digest.as_str()).collect();
+        let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
+        let id = digest
+            .as_bytes()
+            .first_chunk()
+            .map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX)
+            .max(THE_PAST + 1);
+        let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let now_ms =
+            seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0).max(LONG_AGO_MS + 1);
+        let (_, time_ms) = *manifests
+            .dated
+            .insert(manifests.dated.filter(|(known, _)| *known == id).unwrap_or((id, now_ms)));
+
+        let dir = format!("iceberg/{table}/metadata");
+        // Engines remember by its name which snapshot has added a manifest, so each snapshot has other names.
+        let name = |made: &Made| format!("{dir}/m-{}.{id}.avro", made.digest);
+        let urls: Vec<_> = made.iter().map(|made| (format!("{location}/{}", name(made)), made)).collect();
+        let list_name = format!("{dir}/snap-{id}.avro");
+        let (files, rows) =
+            made.iter().fold((0, 0), |(files, rows), made| (files + made.files, rows + made.rows));
+        let snapshot =
+            Snapshot { id, sequence, time_ms, list_url: format!("{location}/{list_name}"), files, rows };
+        let metadata = metadata((table, location), &schema, &snapshot);
+        let text = metadata.to_string();
+        let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
+        let mut objects: Vec<(String, Bytes)> =
+            made.iter().map(|made| (name(made), made.bytes.clone())).collect();
+        objects.push((list_name.clone(), list(&urls, (id, sequence)).into()));
+        objects.push((metadata_name.clone(), text.into()));
+        Some(IcebergTable { snapshot: id, files, rows, metadata, metadata_name, list_name, objects })
+    }
+}
+
+impl IcebergManifests {
+    /// Returns the manifests that have files. Only those that have changed are made again.
+    fn of(
+        &mut self,
+        dataset: &Dataset,
+        file: &str,
+        location: &str,
+        (columns, schema): (&[TableColumn], &Schema),
+    ) -> Vec<Made> {
+        let description = Description { file, location, columns, schema, footers: &self.footers };
+        let now = Basis {
+            chunks: Arc::clone(&dataset.chunks),
+            columns: columns.to_vec(),
+            location: location.to_owned(),
+            footers: self.footers.version,
+        };
+        if self.basis.as_ref() != Some(&now) {
+            let known = mem::take(&mut self.sealed).into_iter().map(|made| (made.digest.clone(), made));
+            let mut known: HashMap<String, Made> = known.collect();
+            let chunks: Vec<&Manifest> = dataset.chunks.iter().collect();
+            let (long, rest) = chunks.split_at(chunks.len() / LONG_BLOCK * LONG_BLOCK);
+            for block in long.chunks(LONG_BLOCK).chain(rest.chunks(SHORT_BLOCK)) {
+                let digest = description.digest(block);
+                self.sealed
+                    .push(known.remove(&digest).unwrap_or_else(|| description.manifest(block, digest)));
+            }
+        }
+        self.basis = Some(now);
+        let head: Vec<&Manifest> = dataset.head.iter().map(|part| &part.manifest).collect();
+        let head = description.manifest(&head, description.digest(&head));
+        self.sealed.iter().cloned().chain([head]).filter(|made| made.files > 0).collect()
+    }
+}
+
+fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapshot) -> Value {
+    let summary = json!({
+        "operation": "append",
+        "added-records": snapshot.rows.to_string(),
+        "added-data-files": snapshot.files.to_string(),
+        "total-records": snapshot.rows.to_string(),
+        "total-data-files": snapshot.files.to_string()
+    });
+    json!({
+        "format-version": 2,
+        "table-uuid": uuid(&format!("{location}/{table}")),
+        "location": location,
+        "last-sequence-number": snapshot.sequence,
+        "last-updated-ms": LONG_AGO_MS,
+        "last-column-id": schema.last_column,
+        "current-schema-id": schema.id,
+        "schemas": [schema.json],
+        "default-spec-id": 0,
+        "partition-specs": [{"spec-id": 0, "fields": []}],
+        "last-partition-id": 999,
+        "default-sort-order-id": 0,
+        "sort-orders": [{"order-id": 0, "fields": []}],
+        "properties": {"schema.name-mapping.default": schema.names},
+        "current-snapshot-id": snapshot.id,
+        "snapshots": [
+            {
+                "snapshot-id": snapshot.id,
+                "sequence-number": snapshot.sequence,
+                "timestamp-ms": snapshot.time_ms,
+                "manifest-list": snapshot.list_url,
+                "schema-id": schema.id,
+                "summary": summary
+            },
+            // For a time before all snapshots, DuckDB shows an empty table. It fails at a list that is not there.
+            {
+                "snapshot-id": THE_PAST,
+                "sequence-number": 0,
+                "timestamp-ms": 0,
+                "manifest-list": format!("{location}/iceberg/{table}/metadata/earlier-states-are-not-kept.avro"),
+                "schema-id": schema.id,
+                "summary": {"operation": "append"}
+            }
+        ],
+        // The other engines travel by this list, and fail if it is empty.
+        "snapshot-log": [],
+        "metadata-log": [],
+        "refs": {"main": {"snapshot-id": snapshot.id, "type": "branch"}}
+    })
+}
+
+/// Returns the name under which all snapshots share an object. For a manifest, that is its name without the
+/// snapshot.
+pub(crate) fn shared_name(name: &str) -> Cow<'_, str> {
+    let is_manifest =
+        |start: &str| start.rsplit_once("/metadata/m-").is_some_and(|(_, digest)| digest.len() == 32);
+    match name.strip_suffix(".avro").and_then(|name| name.rsplit_once('.')) {
+        Some((start, _)) if is_manifest(start) => format!("{start}.avro").into(),
+        _ => name.into(),
+    }
+}
+
+/// Makes a UUID of a text, because clients expect one.
+fn uuid(text: &str) -> String {
+    let hex = blake3::hash(text.as_bytes()).to_hex();
+    let part = |from: usize, to: usize| hex.get(from..to).unwrap_or_default();
+    // Version 8 is for formats of one's own.
+    format!("{}-{}-8{}-8{}-{}", part(0, 8), part(8, 12), part(13, 16), part(17, 20), part(20, 32))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use chunk_store::{FileEntry, FileKind};
+
+    use super::*;
+    use crate::iceberg::dataset::PartFiles;
+
+    const LOCATION: &str = "s3://bucket/store";
+
+    /// Returns a dataset with chunks of ten blocks each.
+    fn dataset(chunks: u64) -> Dataset {
+        let chunk = |number: u64| Manifest {
+            chunk: format!("{number:064x}"),
+            dataset: "trial".to_owned(),
+            files: BTreeMap::from([(
+                "readings.parquet".to_owned(),
+                FileEntry {
+                    blake3: String::new(),
+                    bytes: 1_000,
+                    kind: FileKind::Table,
+                    rows: 10,
+                    sha256: String::new(),
+                },
+            )]),
+            first_block: number * 10,
+            first_transid: number * 10 + 1,
+            gaps: Vec::new(),
+            last_block: number * 10 + 9,
+            last_hash: None,
+            last_record: String::new(),
+            last_transid: number * 10 + 10,
+            path: format!("chunks/{number}"),
+            previous: None,
+            replaces: Vec::new(),
+            sequence: number + 1,
+            version: 1,
+        };
+        let column = |id, name: &str, kind: &str| TableColumn {
+            id,
+            element: None,
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+        };
+        let columns = vec![column(1, "block_number", "i64"), column(2, "value", "f64")];
+        Dataset {
+            tables: Arc::new(BTreeMap::from([("readings.parquet".to_owned(), columns)])),
+            chunks: Arc::new((0..chunks).map(chunk).collect()),
+            sequence: chunks + 1,
+            ..Dataset::default()
+        }
+    }
+
+    fn table(chunks: u64, manifests: &mut IcebergManifests) -> IcebergTable {
+        dataset(chunks).iceberg("readings", LOCATION, manifests).expect("the table is there")
+    }
+
+    /// Returns the names under which the manifests are kept.
+    fn manifests(table: &IcebergTable) -> Vec<Cow<'_, str>> {
+        let names = table.objects.iter().map(|(name, _)| shared_name(name));
+        names.filter(|name| name.contains("/m-")).collect()
+    }
+
+    #[test]
+    fn one_content_has_one_name() {
+        let mut known = IcebergManifests::default();
+        let first = table(300, &mut known);
+        for again in [table(300, &mut known), table(300, &mut IcebergManifests::default())] {
+            assert_eq!(again.objects, first.objects);
+            assert_eq!(again.snapshot, first.snapshot);
+        }
+        let names: HashMap<&String, &Bytes> =
+            first.objects.iter().map(|(name, bytes)| (name, bytes)).collect();
+        for (name, bytes) in &table(301, &mut known).objects {
+            assert!(names.get(name).is_none_or(|before| *before == bytes), "{name} has other bytes now");
+        }
+    }
+
+    #[test]
+    fn a_new_chunk_leaves_the_blocks_before_it_as_they_were() {
+        let mut known = IcebergManifests::default();
+        let before = table(4_096 + 256 + 3, &mut known);
+        let after = table(4_096 + 256 + 4, &mut known);
+        assert_eq!(manifests(&before).len(), 3);
+        let stayed = manifests(&after).into_iter().filter(|name| manifests(&before).contains(name)).count();
+        assert_eq!(stayed, 2);
+        assert_ne!(before.snapshot, after.snapshot);
+    }
+
+    #[test]
+    fn what_is_not_sealed_is_in_the_last_manifest() {
+        let mut known = IcebergManifests::default();
+        let sealed = dataset(3);
+        let with_head = Dataset {
+            chunks: Arc::new(sealed.chunks.iter().take(2).cloned().collect()),
+            head: vec![Arc::new(PartFiles { manifest: sealed.chunks[2].clone(), files: Vec::new() })],
+            ..sealed
+        };
+        let table = with_head.iceberg("readings", LOCATION, &mut known).expect("the table is there");
+        let summary = table.metadata.pointer("/snapshots/0/summary/total-records");
+        assert_eq!(summary, Some(&json!("30")));
+        assert_eq!(manifests(&table).len(), 2);
+    }
+
+    #[test]
+    fn rejected_records_are_a_table() {
+        let mut dataset = dataset(1);
+        let tables = Arc::make_mut(&mut dataset.tables);
+        tables.insert("_rejected.parquet".to_owned(), Vec::new());
+        assert_eq!(dataset.tables().collect::<Vec<_>>(), ["readings"]);
+        let describe = |name| dataset.iceberg(name, LOCATION, &mut IcebergManifests::default());
+        assert!(describe("_rejected").is_some() && describe("winds").is_none());
+    }
+}

@@ -1,0 +1,67 @@
+//! `audit`: verifies the manifests, the columns and the files of a store, and names what is missing.
+
+use chunk_store::{Error, Manifest, Problem, Problems, Store, inspect};
+
+use crate::files::field_ids::FieldIds;
+use crate::files::parquet_file::stored_schema;
+
+/// How much of each file is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Depth {
+    /// Its end, which shows that it is there with its length and its columns.
+    Footers,
+    /// All of it, to compare its digest too.
+    Digests,
+}
+
+/// What a store contains, and what is wrong with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Audit {
+    /// How many manifests it should have.
+    pub manifests: u64,
+    /// How many chunks make up the dataset. Replaced chunks are not examined, because nothing reads them.
+    pub chunks: usize,
+    /// How many files these chunks have.
+    pub files: usize,
+    /// The size of these files.
+    pub bytes: u64,
+    /// The objects that are missing or damaged.
+    pub problems: Vec<Problem>,
+}
+
+/// Verifies a store, and continues after each problem. It only reads, so sealers and compactions may run at the
+/// same time. `progress` gets the bytes of the chunks that are done, and of all.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) -> Result<Audit, Error> {
+    let mut problems = Problems::default();
+    let found = inspect(store, &mut problems)?;
+    let field_ids = problems.note(FieldIds::of(&found.chain))?;
+    if let Some(field_ids) = &field_ids {
+        problems.note(field_ids.expect_no_later(store))?;
+    }
+    let (mut done, bytes) = (0, found.chunks.iter().map(Manifest::bytes).sum());
+    for chunk in &found.chunks {
+        for file in chunk.files.keys() {
+            if depth == Depth::Digests {
+                problems.note(store.read_file(chunk, file))?;
+            }
+            let schema = problems.note(stored_schema(store, chunk, file))?;
+            if let Some((schema, field_ids)) = schema.zip(field_ids.as_ref()) {
+                problems.note(field_ids.expect_known(chunk, file, &schema))?;
+            }
+        }
+        done += chunk.bytes();
+        progress(done, bytes);
+    }
+    Ok(Audit {
+        manifests: found.manifests,
+        chunks: found.chunks.len(),
+        files: found.chunks.iter().map(|chunk| chunk.files.len()).sum(),
+        bytes,
+        problems: problems.into_vec(),
+    })
+}

@@ -1,0 +1,250 @@
+//! `LiveStore`: a sealed store with the unsealed records of its log, for engines that list files.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fmt;
+use std::future::ready;
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use chunk_store::object_store::path::Path;
+use chunk_store::object_store::{
+    self, CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult,
+};
+use chunk_store::{Error, Store};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use host::{Clock, locked};
+use rtrans::Reader;
+use tokio::task::spawn_blocking;
+
+use crate::files::scratch::Scratch;
+use crate::iceberg::dataset::Dataset;
+use crate::plan::{Layout, Plan};
+use crate::read::live_tables::LiveTables;
+use crate::read::objects::Objects;
+
+/// How much memory the files of earlier listings may take, in a store that has no disk for them.
+const MEMORY_BYTES_MAX: u64 = 256 << 20;
+
+/// Returns a dataset as it is now. It may block the thread.
+pub type Snapshots = Arc<dyn Fn() -> Result<Dataset, Error> + Send + Sync>;
+
+/// The store of a plan in which each record exists exactly once: in a live chunk, or in files that are made
+/// from the log. Any engine can read it by file names.
+///
+/// A listing has the chunks with a manifest. It leaves out a chunk that is still being written, and chunks
+/// that a compaction has replaced. The unsealed records follow, in files like those of a chunk. Their
+/// directories have names that end in `-head` and depend on their content, so an engine reads exactly the
+/// records that it has listed.
+///
+/// A log with another history than the sealed records is never shown with them. Listings of the chunks then
+/// fail.
+///
+/// Writes go to the underlying store unchanged.
+#[derive(Clone)]
+pub struct LiveStore {
+    store: Arc<dyn ObjectStore>,
+    /// The URL by which `objects` knows `store`, without a slash at its end.
+    url: Arc<str>,
+    /// The path in `store` at which the sealed store begins.
+    prefix: Path,
+    layout: Layout,
+    objects: Objects,
+    snapshots: Snapshots,
+}
+
+impl LiveStore {
+    /// Creates the view. `store` is the bucket or directory, in which the plan's store begins at `prefix`.
+    /// `sealed` is the plan's store itself, and `log` is the log that is sealed into it.
+    pub fn new(
+        store: Arc<dyn ObjectStore>,
+        prefix: Path,
+        plan: Plan,
+        sealed: &Store,
+        log: Reader,
+    ) -> LiveStore {
+        let (scratch, clock) = (Scratch::in_memory(MEMORY_BYTES_MAX), Clock::system());
+        let (objects, layout, sealed) = (Objects::new(&scratch, &clock), plan.layout, sealed.clone());
+        let tables = move || LiveTables::new(plan.clone(), &sealed, &scratch, &clock);
+        let (state, kept) = (Mutex::new((log, tables())), objects.clone());
+        let snapshots = move || {
+            let mut state = locked(&state);
+            // A backup may have been put in the log's place.
+            if let Err(rtrans::Error::Replaced { path }) = state.0.expect_in_place() {
+                *state = (Reader::open(path)?, tables());
+            }
+            kept.sweep();
+            let (log, tables) = &*state;
+            tables.refresh(log)?;
+            tables.snapshot(log)
+        };
+        LiveStore::over((store, "live:"), (prefix, layout), objects, Arc::new(snapshots))
+    }
+
+    /// Like [`LiveStore::new`], for a program that keeps the tables itself. `objects` knows the store by its URL.
+    pub fn over(
+        (store, url): (Arc<dyn ObjectStore>, &str),
+        (prefix, layout): (Path, Layout),
+        objects: Objects,
+        snapshots: Snapshots,
+    ) -> LiveStore {
+        LiveStore { store, url: url.into(), prefix, layout, objects, snapshots }
+    }
+
+    /// Returns the records as tables. Each record is there once, also the newest.
+    ///
+    /// # Errors
+    /// Errors of the store and the log, wrapped.
+    pub async fn dataset(&self) -> object_store::Result<Dataset> {
+        Ok(self.look().await?.0)
+    }
+
+    /// Returns the dataset, and the files of its unsealed records, which can be read from now on.
+    async fn look(&self) -> object_store::Result<(Dataset, Vec<ObjectMeta>)> {
+        let live = self.clone();
+        let look = move || {
+            let dataset = (live.snapshots)()?;
+            let location = format!("{}/{}", live.url, live.prefix);
+            let urls = live.objects.keep_head(location.trim_end_matches('/'), &dataset);
+            let files = urls
+                .iter()
+                .filter_map(|url| live.objects.meta(url, &Path::parse(url.strip_prefix(&*live.url)?).ok()?));
+            Ok((dataset, files.collect()))
+        };
+        let unread = |error: Error| object_store::Error::Generic { store: "log", source: Box::new(error) };
+        spawn_blocking(look).await?.map_err(unread)
+    }
+
+    /// Lists the store. The snapshot is taken first, so that each of its chunks is among the listed objects.
+    async fn listed(
+        self,
+        prefix: Path,
+    ) -> object_store::Result<BoxStream<'static, object_store::Result<ObjectMeta>>> {
+        let (dataset, mut files) = self.look().await?;
+        // An engine that walks the folders may come to a part after a newer snapshot has replaced it.
+        if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
+            let locations = dataset.tables.keys().map(|file| prefix.clone().join(file.as_str()));
+            files = locations.filter_map(|file| self.objects.meta(&self.url_of(&file), &file)).collect();
+        }
+        files.retain(|file| file.location.prefix_matches(&prefix));
+        let chunks: HashSet<String> = dataset.chunks.iter().map(|chunk| chunk.path.clone()).collect();
+        let stored = self.store.list(Some(&prefix).filter(|prefix| !prefix.as_ref().is_empty()));
+        let counts = move |meta: &ObjectMeta| {
+            ready(self.chunk_of(&meta.location).is_none_or(|chunk| chunks.contains(&chunk)))
+        };
+        Ok(stored.try_filter(counts).chain(stream::iter(files).map(Ok)).boxed())
+    }
+
+    /// Returns the directory of the chunk that an object belongs to, if it belongs to one.
+    fn chunk_of(&self, location: &Path) -> Option<String> {
+        let name: Vec<String> =
+            location.prefix_match(&self.prefix)?.map(|part| part.as_ref().to_owned()).collect();
+        let (_, dir) = name.split_last()?;
+        self.has_chunks(dir.first()?).then(|| dir.join("/"))
+    }
+
+    /// Returns whether a folder at the top of the sealed store is for chunks.
+    fn has_chunks(&self, top: &str) -> bool {
+        match self.layout {
+            Layout::Loghold => top == "chunks",
+            // In SQD's layout the top directories have numbers as names.
+            Layout::Sqd => top.bytes().all(|byte| byte.is_ascii_digit()),
+        }
+    }
+
+    /// Returns whether there may be chunks below a path. Other listings do not depend on the log.
+    fn may_have_chunks(&self, prefix: &Path) -> bool {
+        let top = prefix.prefix_match(&self.prefix).and_then(|mut parts| parts.next());
+        self.prefix.prefix_matches(prefix) || top.is_some_and(|top| self.has_chunks(top.as_ref()))
+    }
+
+    fn url_of(&self, location: &Path) -> String {
+        format!("{}/{location}", self.url)
+    }
+}
+
+impl fmt::Debug for LiveStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LiveStore").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for LiveStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Live({})", self.store)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for LiveStore {
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> object_store::Result<GetResult> {
+        match self.objects.get(&self.url_of(location), location, &options).await {
+            Some(found) => found,
+            None => self.store.get_opts(location, options).await,
+        }
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, object_store::Result<ObjectMeta>> {
+        let below = prefix.cloned().unwrap_or_default();
+        if !self.may_have_chunks(&below) {
+            return self.store.list(prefix);
+        }
+        stream::once(self.clone().listed(below)).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> object_store::Result<ListResult> {
+        let above = prefix.cloned().unwrap_or_default();
+        // Above the sealed store, one folder leads to it, whatever it contains.
+        let towards = self.prefix.prefix_match(&above).and_then(|mut parts| parts.next());
+        if towards.is_some() || !self.may_have_chunks(&above) {
+            let mut listed = self.store.list_with_delimiter(prefix).await?;
+            listed.common_prefixes.extend(towards.map(|folder| above.clone().join(folder)));
+            listed.common_prefixes.sort();
+            listed.common_prefixes.dedup();
+            return Ok(listed);
+        }
+        let (mut folders, mut objects) = (BTreeSet::new(), Vec::new());
+        let mut found = self.list(prefix);
+        while let Some(meta) = found.try_next().await? {
+            let parts: Vec<_> = meta.location.prefix_match(&above).into_iter().flatten().take(2).collect();
+            if let [folder, _] = parts.as_slice() {
+                folders.insert(above.clone().join(folder.clone()));
+            } else {
+                objects.push(meta);
+            }
+        }
+        Ok(ListResult {
+            common_prefixes: folders.into_iter().collect(),
+            objects,
+            extensions: object_store::Extensions::default(),
+        })
+    }
+
+    async fn put_opts(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        opts: PutOptions,
+    ) -> object_store::Result<PutResult> {
+        self.store.put_opts(location, payload, opts).await
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        location: &Path,
+        opts: PutMultipartOptions,
+    ) -> object_store::Result<Box<dyn MultipartUpload>> {
+        self.store.put_multipart_opts(location, opts).await
+    }
+
+    fn delete_stream(
+        &self,
+        locations: BoxStream<'static, object_store::Result<Path>>,
+    ) -> BoxStream<'static, object_store::Result<Path>> {
+        self.store.delete_stream(locations)
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> object_store::Result<()> {
+        self.store.copy_opts(from, to, options).await
+    }
+}

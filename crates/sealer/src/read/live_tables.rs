@@ -1,0 +1,308 @@
+//! `LiveTables`: the sealed chunks of a dataset and the unsealed records of its log, as one set of tables.
+
+use std::sync::{Arc, Mutex};
+
+use chunk_store::{Error, Halt, Origin, Store, record_digest};
+use host::{Clock, locked};
+use rtrans::{Moment, Place, Reader, TransId};
+
+use crate::files::field_ids::FieldIds;
+use crate::files::scratch::Scratch;
+use crate::iceberg::dataset::{Dataset, SealedTables};
+use crate::plan::Plan;
+use crate::read::head::{Ground, Head};
+use crate::rows::trial::Misfits;
+use crate::seal::resume_point::ResumePoint;
+use crate::seal::scout::{Scout, has_record};
+use crate::seal::sealing::Base;
+
+/// How often a snapshot begins again because records were sealed and trimmed, or rolled back, while it read them.
+const RACES_MAX: usize = 16;
+
+/// With more parts than this, a snapshot merges some itself, and does not leave it to [`LiveTables::tend`].
+const PARTS_MAX: usize = 64;
+
+/// The tables of one log and its store. Each record is in them once: in a chunk, or in a part of the head.
+///
+/// A snapshot needs the newest records of the log, but not the newest chunks. Any chain that the log still
+/// continues gives the same rows. So the store is only asked when the log has changed in another way than by
+/// appends, and by [`LiveTables::refresh`].
+///
+/// All calls must pass a reader of the same log. They block the thread.
+#[derive(Debug)]
+pub struct LiveTables {
+    plan: Arc<Plan>,
+    scratch: Scratch,
+    clock: Clock,
+    /// Locked while the store is asked. A thread that holds it may lock `joined`, and never the other way.
+    sealed: Mutex<(SealedTables, Origin)>,
+    /// Locked while records are encoded, so that waiting queries share the work.
+    joined: Mutex<Option<Joined>>,
+}
+
+/// What is known about a dataset besides its rows.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Outlook {
+    /// The sealed chunks, and the unsealed records as far as they were read.
+    pub dataset: Dataset,
+    /// The first record of the log that is not sealed.
+    pub first_unsealed: Option<TransId>,
+    /// The newest unsealed records that fit no table.
+    pub misfits: Option<Misfits>,
+    /// Why a sealer stops within the unsealed records.
+    pub halt: Option<Halt>,
+}
+
+/// A chain of manifests, and the log that was found to continue it.
+#[derive(Debug)]
+struct Joined {
+    sealed: Dataset,
+    /// `None` while the log has no record beyond the sealed ones, and lacks some of these.
+    head: Option<Head>,
+    scout: Option<Scout>,
+    /// The state of the log when the two were compared.
+    since: Moment,
+    next: TransId,
+    /// The last sealed record, and its digest. A program that keeps no timelines may roll the log back.
+    witness: Option<(Place, String)>,
+}
+
+impl LiveTables {
+    /// Returns the tables of a plan. Nothing is read yet.
+    pub fn new(plan: Plan, store: &Store, scratch: &Scratch, clock: &Clock) -> LiveTables {
+        LiveTables {
+            plan: Arc::new(plan),
+            scratch: scratch.clone(),
+            clock: clock.clone(),
+            sealed: Mutex::new((SealedTables::of(store), Origin::default())),
+            joined: Mutex::default(),
+        }
+    }
+
+    /// Returns the tables with every record that could be read in the log when the call began. A record at which
+    /// a sealer would stop is among the rejected ones.
+    ///
+    /// # Errors
+    /// [`Error::Halted`] when the log does not continue the store; [`Error::Damaged`]; errors of the store and
+    /// the log.
+    pub fn snapshot(&self, log: &Reader) -> Result<Dataset, Error> {
+        log.refresh()?;
+        let wanted = log.next_id();
+        let mut failure = None;
+        for _ in 0..RACES_MAX {
+            let mut joined = locked(&self.joined);
+            if let Some(known) = Joined::still(&mut joined, log) {
+                let grown = self.grow(known, log, wanted);
+                match (grown, Joined::still(&mut joined, log)) {
+                    (Ok(()), Some(known)) => return Ok(known.dataset(&self.clock)),
+                    // A sealer may have published and trimmed these records.
+                    (Err(error @ Error::Halted(_)), Some(_)) => failure = Some(error),
+                    (Err(error), Some(_)) => return Err(error),
+                    // What was read may belong to two histories.
+                    (_, None) => {}
+                }
+            }
+            drop(joined);
+            self.refresh(log)?;
+        }
+        let what = "reading the unsealed records: the log was trimmed or rolled back all the time".to_owned();
+        Err(failure.unwrap_or(Error::Store { what, is_transient: true }))
+    }
+
+    fn grow(&self, known: &mut Joined, log: &Reader, wanted: TransId) -> Result<(), Error> {
+        // After a rollback the log may end earlier than it did.
+        let Some((head, last)) = known.head.as_mut().zip(wanted.min(log.next_id()).previous()) else {
+            return Ok(());
+        };
+        while head.next() <= last {
+            head.grow(log, last, &self.scratch)?;
+        }
+        if let Some(run) = head.to_merge().filter(|_| head.parts.len() > PARTS_MAX)
+            && let Ok(Some(merged)) = head.ground.merge(log, &run, &self.scratch)
+        {
+            head.replace(&run, merged);
+        }
+        Ok(())
+    }
+
+    /// Reads what is new in the store, and checks that the log continues it.
+    ///
+    /// # Errors
+    /// Those of [`LiveTables::snapshot`]. If only the store has failed, snapshots go on with the known chunks.
+    pub fn refresh(&self, log: &Reader) -> Result<(), Error> {
+        let mut sealed = locked(&self.sealed);
+        let (tables, origin) = &mut *sealed;
+        let mut races = 0;
+        let found = loop {
+            let since = log.moment();
+            let found = tables.refresh().and_then(|is_anew| {
+                if is_anew {
+                    *origin = Origin::default();
+                }
+                let known = tables.chain.next_sequence();
+                let found = self.join(tables, origin, log, since);
+                if matches!(found, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) {
+                    tables.chain.refresh()?;
+                }
+                Ok((found, known != tables.chain.next_sequence()))
+            });
+            races += 1;
+            match found {
+                Ok((Err(Error::Halted(_)), has_grown))
+                    if races < RACES_MAX && (has_grown || is_rolled_back(log, since)) => {}
+                found => break found.and_then(|(found, _)| found),
+            }
+        };
+        let mut joined = locked(&self.joined);
+        let (mut newer, ground) = found.inspect_err(|error| {
+            if matches!(error, Error::Halted(_) | Error::Plan { .. }) {
+                *joined = None;
+            }
+        })?;
+        Joined::still(&mut joined, log);
+        let (head, scout) = joined.take().map_or((None, None), |old| (old.head, old.scout));
+        newer.scout = scout.filter(|_| {
+            head.as_ref().map(|head| head.ground.resume) == ground.as_ref().map(|new| new.resume)
+        });
+        newer.head = ground.map(|ground| Head::new(ground, head));
+        *joined = Some(newer);
+        Ok(())
+    }
+
+    /// Finds where the log continues the store, and checks that it has all records that the store lacks. An
+    /// empty store begins where the log does, unless a sealer had put earlier records into it.
+    fn join(
+        &self,
+        tables: &mut SealedTables,
+        origin: &mut Origin,
+        log: &Reader,
+        since: Moment,
+    ) -> Result<(Joined, Option<Ground>), Error> {
+        log.refresh()?;
+        let next = log.next_id();
+        let resume = ResumePoint::to_read(&self.plan, &mut tables.chain, origin, log)?;
+        let (chain, first) = (&tables.chain, log.first_id());
+        if let Some(resume) = resume.filter(|resume| resume.in_log < first) {
+            return Err(Halt::TrimmedUnsealed { next: resume.in_log, first }.into());
+        }
+        if chain.head().is_none()
+            && first > TransId::FIRST
+            && let Some(position) = log.consumer_status(&self.plan.consumer)?.and_then(|own| own.position)
+            && chain.store().manifest(1)?.is_none()
+        {
+            return Err(Halt::StoreBehind { position, sealed: None }.into());
+        }
+        let mut sealed = tables.dataset()?;
+        let mut field_ids: FieldIds = tables.field_ids();
+        field_ids.foresee(&tables.chain, &self.plan)?;
+        (sealed.tables, sealed.name) =
+            (Arc::new(field_ids.tables.clone()), Some(self.plan.dataset.as_str().into()));
+        let witness = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
+        let witness =
+            witness.map(|last| (log.place(last.id), record_digest(last.id, last.type_no, &last.bytes)));
+        let ground = resume.map(|resume| {
+            let Base { head, top, .. } = Base::of(&tables.chain, resume);
+            Ground { plan: Arc::clone(&self.plan), field_ids, sealed: head.cloned(), top, resume }
+        });
+        Ok((Joined { sealed, head: None, scout: None, since, next, witness }, ground))
+    }
+
+    /// Reads some new records ahead of the next query, and merges small parts. It never asks the store.
+    ///
+    /// # Errors
+    /// Those of the log, and of the disk for the parts.
+    pub fn tend(&self, log: &Reader) -> Result<(), Error> {
+        let last = log.last();
+        if let Some(head) =
+            Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.as_mut())
+            && let Some(last) = last.filter(|last| head.next() <= *last)
+        {
+            head.grow(log, last, &self.scratch)?;
+        }
+        self.merge(log)
+    }
+
+    /// Merges small parts. Queries do not wait for that.
+    ///
+    /// # Errors
+    /// Those of [`LiveTables::tend`].
+    pub fn merge(&self, log: &Reader) -> Result<(), Error> {
+        for _ in 0..PARTS_MAX {
+            let next = |head: &Head| Some((Arc::clone(&head.ground), head.to_merge()?));
+            let found = locked(&self.joined).as_ref().and_then(|known| next(known.head.as_ref()?));
+            let Some((ground, run)) = found else { break };
+            let Some(merged) = ground.merge(log, &run, &self.scratch)? else { break };
+            if let Some(head) =
+                Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.as_mut())
+            {
+                head.replace(&run, merged);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what was read so far. `None` if the store has to be asked first.
+    pub fn outlook(&self, log: &Reader) -> Option<Outlook> {
+        let mut joined = locked(&self.joined);
+        let known = Joined::still(&mut joined, log)?;
+        let parts = known.head.as_ref().map_or(&[][..], |head| &head.parts);
+        Some(Outlook {
+            dataset: known.dataset(&self.clock),
+            first_unsealed: known.head.as_ref().map(|head| head.ground.resume.in_log),
+            misfits: parts.iter().rev().find_map(|part| part.misfits.clone()),
+            halt: parts.last().and_then(|part| part.walk.halt.clone()),
+        })
+    }
+
+    /// Returns whether a sealer would make a chunk of the unsealed records now. It never asks the store.
+    pub fn is_due(&self, log: &Reader) -> bool {
+        let taken = |known: &mut Joined| Some((Arc::clone(&known.head.as_ref()?.ground), known.scout.take()));
+        let Some((ground, scout)) = Joined::still(&mut locked(&self.joined), log).and_then(taken) else {
+            return false;
+        };
+        let scout = scout.filter(|scout| scout.can_continue(ground.resume.in_log, log));
+        let mut scout = scout.unwrap_or_else(|| Scout::new(&self.plan, &ground.base()));
+        let found = scout.find_end(&self.plan, log, None, &self.clock);
+        if let Some(known) = locked(&self.joined).as_mut() {
+            known.scout = Some(scout);
+        }
+        matches!(found, Ok(Some(_)))
+    }
+}
+
+impl Joined {
+    /// Forgets the comparison unless the log has only grown since, and returns what is left.
+    fn still<'a>(joined: &'a mut Option<Joined>, log: &Reader) -> Option<&'a mut Joined> {
+        joined.take_if(|known| !known.holds(log));
+        joined.as_mut()
+    }
+
+    fn holds(&self, log: &Reader) -> bool {
+        let is_there =
+            |place: Place, id, digest: &str| has_record(log, place, id, digest) || place.id < log.first_id();
+        let Some(head) = &self.head else {
+            return log.next_id() == self.next && !is_rolled_back(log, self.since);
+        };
+        let has_last = match (head.parts.last(), &self.witness) {
+            (Some(part), _) => is_there(
+                part.last,
+                head.ground.resume.to_store(part.last.id),
+                &part.files.manifest.last_record,
+            ),
+            (None, Some((place, digest))) => is_there(*place, place.id, digest),
+            (None, None) => true,
+        };
+        has_last && !is_rolled_back(log, self.since)
+    }
+
+    fn dataset(&self, clock: &Clock) -> Dataset {
+        let head = self.head.iter().flat_map(|head| &head.parts).map(|part| Arc::clone(&part.files));
+        Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() }
+    }
+}
+
+fn is_rolled_back(log: &Reader, since: Moment) -> bool {
+    let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+    matches!(log.expect_kept(any, since), Err(rtrans::Error::RolledBack { .. }))
+}

@@ -1,0 +1,8 @@
+//! Reads the sealed chunks and the log as one: record by record, or as files.
+
+pub(crate) mod head;
+pub(crate) mod live_store;
+pub(crate) mod live_tables;
+pub(crate) mod objects;
+pub(crate) mod reading;
+pub(crate) mod stored_rows;

@@ -1,0 +1,152 @@
+//! `Objects`: the files that snapshots name, and that no store has. They stay for as long as a query may read
+//! them.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use chunk_store::Error;
+use chunk_store::object_store::path::Path;
+use chunk_store::object_store::{self, GetOptions, GetResult, GetResultPayload, ObjectMeta};
+use futures_util::{StreamExt, stream};
+use host::{Clock, locked};
+use tokio::task::spawn_blocking;
+
+use crate::files::scratch::{Blob, Scratch};
+use crate::iceberg::dataset::Dataset;
+use crate::iceberg::table::{IcebergTable, shared_name};
+
+/// The files of unsealed records, and the descriptions of tables, by their URLs. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Objects {
+    scratch: Scratch,
+    clock: Clock,
+    kept: Arc<Mutex<HashMap<String, Kept>>>,
+}
+
+/// Names depend on the content alone, so a file that is named again stays as it is.
+#[derive(Clone, Debug)]
+struct Kept {
+    blob: Blob,
+    made_at: SystemTime,
+    /// When a snapshot last named it, by the clock that never jumps.
+    named_at: Duration,
+}
+
+impl Objects {
+    /// How long all files of a snapshot can be read after it was loaded.
+    pub const KEPT_FOR: Duration = Duration::from_mins(10);
+
+    /// Without a disk, files that were named more recently than this stay even when the memory is full.
+    const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
+
+    /// Returns an empty set of files.
+    pub fn new(scratch: &Scratch, clock: &Clock) -> Objects {
+        Objects { scratch: scratch.clone(), clock: clock.clone(), kept: Arc::default() }
+    }
+
+    /// Returns the room that the files take.
+    pub fn scratch(&self) -> &Scratch {
+        &self.scratch
+    }
+
+    /// Keeps the files of a dataset's unsealed records below the URL `location`. Returns their URLs.
+    pub fn keep_head(&self, location: &str, dataset: &Dataset) -> Vec<String> {
+        let files = dataset.head.iter().flat_map(|part| {
+            part.files
+                .iter()
+                .map(|(name, blob)| (format!("{location}/{}", part.manifest.object_name(name)), blob))
+        });
+        let keep = |(url, blob): (String, &Blob)| {
+            self.keep(url.clone(), blob.clone());
+            url
+        };
+        files.map(keep).collect()
+    }
+
+    /// Keeps the description of a table below the URL `location`. May wait for the disk.
+    ///
+    /// # Errors
+    /// [`Error::Store`] when the disk fails or is full.
+    pub fn keep_table(&self, location: &str, table: &IcebergTable) -> Result<(), Error> {
+        for (name, bytes) in &table.objects {
+            let url = format!("{location}/{}", shared_name(name));
+            let known = self.find(&url).map(|kept| kept.blob);
+            self.keep(
+                url,
+                known.map_or_else(|| self.scratch.keep(bytes), Ok).map_err(|error| unkept(&error))?,
+            );
+        }
+        Ok(())
+    }
+
+    fn keep(&self, url: String, blob: Blob) {
+        let (made_at, named_at) = (self.clock.wall(), self.clock.monotonic());
+        let new = Kept { blob, made_at, named_at };
+        locked(&self.kept).entry(url).or_insert_with(|| new.clone()).named_at = named_at;
+    }
+
+    fn find(&self, url: &str) -> Option<Kept> {
+        locked(&self.kept).get(&*shared_name(url)).cloned()
+    }
+
+    /// Removes the files that no snapshot has named for [`Objects::KEPT_FOR`]. May wait for the disk.
+    pub fn sweep(&self) {
+        let age_max = if self.scratch.is_overfull() { Objects::KEPT_AT_LEAST } else { Objects::KEPT_FOR };
+        let now = self.clock.monotonic();
+        let is_old = |_: &String, kept: &mut Kept| now.saturating_sub(kept.named_at) > age_max;
+        let old: Vec<_> = locked(&self.kept).extract_if(is_old).collect();
+        drop(old);
+    }
+
+    /// Describes the file at a URL as the object `location`.
+    pub(crate) fn meta(&self, url: &str, location: &Path) -> Option<ObjectMeta> {
+        self.find(url).map(|kept| kept.meta(location))
+    }
+
+    /// Answers a request for the object `location`, if there is a file at its URL.
+    pub async fn get(
+        &self,
+        url: &str,
+        location: &Path,
+        options: &GetOptions,
+    ) -> Option<object_store::Result<GetResult>> {
+        Some(self.find(url)?.get(location, options).await)
+    }
+}
+
+impl Kept {
+    fn meta(&self, location: &Path) -> ObjectMeta {
+        let digest = blake3::hash(location.as_ref().as_bytes()).to_hex();
+        ObjectMeta {
+            location: location.clone(),
+            last_modified: self.made_at.into(),
+            size: self.blob.len(),
+            e_tag: digest.get(..32).map(|tag| format!("\"{tag}\"")),
+            version: None,
+        }
+    }
+
+    async fn get(self, location: &Path, options: &GetOptions) -> object_store::Result<GetResult> {
+        let failed = |source| object_store::Error::Generic { store: "scratch", source };
+        let meta = self.meta(location);
+        options.check_preconditions(&meta)?;
+        let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
+        let range = range.map_err(|error| failed(error.into()))?;
+        let (blob, wanted) = (self.blob, if options.head { 0..0 } else { range.clone() });
+        let read = if blob.is_on_disk() {
+            spawn_blocking(move || blob.read(wanted)).await?
+        } else {
+            blob.read(wanted)
+        };
+        let bytes = read.map_err(|error| failed(error.into()))?;
+        let (attributes, extensions) = Default::default();
+        let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());
+        Ok(GetResult { payload, meta, range, attributes, extensions })
+    }
+}
+
+pub(crate) fn unkept(error: &io::Error) -> Error {
+    Error::Store { what: format!("keeping the files of a snapshot: {error}"), is_transient: true }
+}

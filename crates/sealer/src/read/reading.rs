@@ -1,0 +1,402 @@
+//! `Reading`: reads the chunks of a dataset and then its log in one sequence, while both grow. A record that
+//! moves from the log into a chunk in the meantime is returned once.
+
+use chunk_store::{Error, Halt, ManifestChain, Origin, Store};
+use std::collections::VecDeque;
+use std::iter;
+use std::ops::Range;
+use std::time::Duration;
+
+use rtrans::{Follow, Reader, Record, RecordRef, TransId};
+use serde_json::{Map, Value};
+
+use crate::files::field_ids::FieldIds;
+use crate::plan::{Numbering, Plan};
+use crate::read::stored_rows::ChunkRows;
+use crate::rows::tables::{Row, Tables};
+use crate::rows::walk::{Walk, document};
+use crate::seal::resume_point::{ResumePoint, named_block};
+use crate::seal::sealing::Base;
+use crate::values::column::TypeSet;
+use crate::values::json_path::Keys;
+
+/// One line of a dataset.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Line {
+    /// A record as it was appended, if the dataset keeps whole records.
+    Record {
+        /// Its block.
+        block: u64,
+        /// The record.
+        record: Record,
+    },
+    /// A row of a typed table or of the rejected records, if the dataset does not keep whole records.
+    Row {
+        /// Its block.
+        block: u64,
+        /// The record that the row was made from.
+        id: TransId,
+        /// The name of the table: that of its file without `.parquet`.
+        table: String,
+        /// The values by column.
+        values: Map<String, Value>,
+    },
+    /// The log was rolled back: the lines after this record are no longer valid, and new ones follow.
+    RolledBack {
+        /// The last record that is still valid.
+        after: Option<TransId>,
+    },
+}
+
+impl Line {
+    /// Returns the block; `None` for a rollback.
+    pub fn block(&self) -> Option<u64> {
+        match self {
+            Line::Record { block, .. } | Line::Row { block, .. } => Some(*block),
+            Line::RolledBack { .. } => None,
+        }
+    }
+
+    /// Returns the id of the record; `None` for a rollback.
+    pub fn id(&self) -> Option<TransId> {
+        match self {
+            Line::Record { record, .. } => Some(record.id),
+            Line::Row { id, .. } => Some(*id),
+            Line::RolledBack { .. } => None,
+        }
+    }
+}
+
+/// What a reading has covered so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+pub struct Covered {
+    /// The first block with a line.
+    pub first: Option<u64>,
+    /// The last block with a line.
+    pub last: Option<u64>,
+    /// The number of lines, without rollbacks.
+    pub lines: u64,
+    /// The wanted blocks without a line, up to the last block.
+    pub gaps: Vec<Range<u64>>,
+    /// Records that are neither in a chunk nor in the log any more: the first and the last of each range.
+    pub lost: Vec<(TransId, TransId)>,
+}
+
+impl Covered {
+    /// Counts a line. Block numbers never fall, except after a rollback.
+    pub(crate) fn add(&mut self, wanted: &Range<u64>, block: u64) {
+        let free = self.last.map_or(wanted.start, |last| last.saturating_add(1));
+        if block > free {
+            self.gaps.push(free..block);
+        }
+        self.first.get_or_insert(block);
+        self.last = self.last.max(Some(block));
+        self.lines += 1;
+    }
+
+    /// Removes the blocks from this one on.
+    pub(crate) fn take_back(&mut self, from: u64) {
+        self.gaps.retain_mut(|gap| {
+            gap.end = gap.end.min(from);
+            gap.start < gap.end
+        });
+        self.last = self.last.map(|last| last.min(from.saturating_sub(1)));
+        if self.first.is_some_and(|first| first >= from) {
+            (self.first, self.last) = (None, None);
+        }
+    }
+}
+
+/// Reads a range of blocks: first from the chunks, then from the log. If records are sealed, trimmed or
+/// compacted in the meantime, they are found at their new place.
+///
+/// The position is the number of the next record in the store; the log may number the same records
+/// differently. So no record is returned twice, and records that are missing are reported.
+pub struct Reading {
+    chain: ManifestChain,
+    origin: Origin,
+    head: Option<(Plan, Reader)>,
+    wanted: Range<u64>,
+    /// The next record to return.
+    next: TransId,
+    phase: Phase,
+    covered: Covered,
+}
+
+enum Phase {
+    /// The next record has to be found in a chunk or in the log.
+    Between,
+    /// Reads a chunk, whose last record is given.
+    Chunk(Box<ChunkRows>, TransId),
+    /// Reads the log.
+    Log(Box<Head>),
+    Done,
+}
+
+struct Head {
+    /// Where the log continues after the chunks.
+    resume: ResumePoint,
+    follow: Follow,
+    walk: Walk,
+    types: TypeSet,
+    rows: VecDeque<Line>,
+}
+
+impl std::fmt::Debug for Reading {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Reading")
+            .field("wanted", &self.wanted)
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Reading {
+    /// Creates a reading of these blocks from the chunks of a store. If a log is given, with the plan by
+    /// which it is sealed, its unsealed records follow.
+    pub fn new(store: &Store, head: Option<(Plan, Reader)>, blocks: Range<u64>) -> Reading {
+        let phase = if blocks.is_empty() { Phase::Done } else { Phase::Between };
+        let chain = ManifestChain::of(store);
+        let origin = Origin::default();
+        Reading {
+            chain,
+            origin,
+            head,
+            wanted: blocks,
+            next: TransId::FIRST,
+            phase,
+            covered: Covered::default(),
+        }
+    }
+
+    /// Returns what was covered so far.
+    pub fn covered(&self) -> &Covered {
+        &self.covered
+    }
+
+    /// Returns true if the whole range was read, so that no line will follow.
+    pub fn is_done(&self) -> bool {
+        matches!(self.phase, Phase::Done)
+    }
+
+    /// Returns the next line. `None` if there was none within this time, and after the last line of the
+    /// range.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] when a chunk differs from its manifest; [`Error::Halted`] when the log has another
+    /// history than the chunks; [`Error::Store`], [`Error::Log`]. After a
+    /// transient error the call can be repeated, and continues with the same line.
+    pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
+        loop {
+            let line = match &mut self.phase {
+                Phase::Done => return Ok(None),
+                Phase::Between => {
+                    if self.look_up(timeout)? {
+                        continue;
+                    }
+                    return Ok(None);
+                }
+                Phase::Chunk(rows, last) => {
+                    let Some(line) = rows.next()? else {
+                        (self.next, self.phase) = (last.next(), Phase::Between);
+                        continue;
+                    };
+                    line
+                }
+                Phase::Log(_) => match self.next_of_log(timeout)? {
+                    Some(line) => line,
+                    None if matches!(self.phase, Phase::Between) => continue,
+                    None => return Ok(None),
+                },
+            };
+            let Some(block) = line.block() else { return Ok(Some(line)) };
+            if block >= self.wanted.end {
+                self.phase = Phase::Done;
+                return Ok(None);
+            }
+            // A compacted chunk may begin before the next record.
+            let is_new = !matches!(self.phase, Phase::Chunk(..)) || line.id() >= Some(self.next);
+            if block >= self.wanted.start && is_new {
+                self.covered.add(&self.wanted, block);
+                return Ok(Some(line));
+            }
+        }
+    }
+
+    /// Finds the next record in a chunk or in the log. Returns `false` if it does not exist yet, or is beyond
+    /// the range.
+    fn look_up(&mut self, timeout: Duration) -> Result<bool, Error> {
+        let (start, next) = (self.wanted.start, self.next.get());
+        // The store is only asked for new chunks after the known ones were read.
+        if self.chain.live_from(next, start).is_none() {
+            self.chain.refresh()?;
+        }
+        if let Some(chunk) = self.chain.live_from(next, start) {
+            let Some(last) = TransId::new(chunk.last_transid) else { return Ok(false) };
+            if chunk.first_block >= self.wanted.end {
+                self.phase = Phase::Done;
+                return Ok(false);
+            }
+            let rows = ChunkRows::open(self.chain.store(), chunk)?;
+            self.phase = Phase::Chunk(Box::new(rows), last);
+            return Ok(true);
+        }
+        let sealed = self.chain.head();
+        if let Some(head) = sealed.and_then(|head| TransId::new(head.last_transid)) {
+            self.next = self.next.max(head.next());
+        }
+        let Some((plan, log)) = &self.head else {
+            let known = self.chain.next_sequence();
+            Origin::expect_all_manifests(&mut self.chain)?;
+            return Ok(self.chain.next_sequence() != known);
+        };
+        if plan.numbering == Numbering::OnePerBlock {
+            // The record of the first wanted block follows from its number.
+            let wanted = self.wanted.start.saturating_sub(plan.first_block).saturating_add(1);
+            self.next = self.next.max(TransId::new(wanted).unwrap_or(TransId::FIRST));
+        }
+        log.refresh()?;
+        let (known, began) = (self.chain.next_sequence(), log.moment());
+        let resume = ResumePoint::to_read(plan, &mut self.chain, &mut self.origin, log)?;
+        if self.chain.next_sequence() != known {
+            // The next record may be in one of the new chunks.
+            return Ok(true);
+        }
+        let Some(resume) = resume else {
+            // Other machines have sealed more than this log contains. It may catch up.
+            return match log.follow(log.next_id()).next_within(timeout) {
+                Ok(_) | Err(rtrans::Error::RolledBack { .. } | rtrans::Error::Trimmed { .. }) => Ok(false),
+                Err(error) => Err(error.into()),
+            };
+        };
+        let types = FieldIds::of(&self.chain)?.types;
+        let base = Base::of(&self.chain, resume);
+        let last = log.last().filter(|last| *last >= resume.in_log);
+        let walk = match last.map(|last| base.walk_to(plan, log, last)) {
+            // The follower finds out whether trimmed records were sealed in the meantime.
+            None | Some(Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) => base.walk(plan),
+            Some(walk) => walk?,
+        };
+        let follow = log.follow(resume.to_log(self.next));
+        // The follower only reports later rollbacks.
+        if let Err(rtrans::Error::RolledBack { .. }) = log.expect_kept(resume.to_log(self.next), began) {
+            return Ok(true);
+        }
+        let head = Head { resume, follow, walk, types, rows: VecDeque::new() };
+        self.phase = Phase::Log(Box::new(head));
+        Ok(true)
+    }
+
+    fn next_of_log(&mut self, timeout: Duration) -> Result<Option<Line>, Error> {
+        let (Phase::Log(head), Some((plan, _))) = (&mut self.phase, &self.head) else { return Ok(None) };
+        loop {
+            if let Some(line) = head.rows.pop_front() {
+                return Ok(Some(line));
+            }
+            match head.follow.next_within(timeout) {
+                Ok(None) => return Ok(None),
+                Ok(Some(record)) => {
+                    let id = head.resume.to_store(record.id);
+                    match rows_of(plan, head.types, &mut head.walk, record, id) {
+                        Ok(rows) => head.rows.extend(rows),
+                        Err(error) => {
+                            // The next call reads this record again.
+                            self.phase = Phase::Between;
+                            return Err(error);
+                        }
+                    }
+                    // Its rows are in the queue, so the record counts as returned.
+                    self.next = id.next();
+                }
+                Err(rtrans::Error::Trimmed { first }) => {
+                    let first = head.resume.to_store(first);
+                    return self.trimmed(first).map(|()| None);
+                }
+                Err(rtrans::Error::RolledBack { after }) => {
+                    let resume = head.resume;
+                    return Ok(self.rolled_back(after, resume));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Continues after the next record was trimmed from the log: it is in a chunk by now, or it is lost.
+    fn trimmed(&mut self, first: TransId) -> Result<(), Error> {
+        self.chain.refresh()?;
+        let sealed = self.chain.head().map_or(0, |head| head.last_transid);
+        if sealed < self.next.get() {
+            if let Some(last) = first.previous().filter(|last| *last >= self.next) {
+                self.covered.lost.push((self.next, last));
+            }
+            self.next = self.next.max(first);
+        }
+        self.phase = Phase::Between;
+        Ok(())
+    }
+
+    fn rolled_back(&mut self, in_log: Option<TransId>, resume: ResumePoint) -> Option<Line> {
+        let after = in_log.map(|id| resume.to_store(id));
+        let again = TransId::after(after);
+        // If nothing after that record was returned, the caller need not know of the rollback.
+        let is_given = self.next > again && self.covered.lines > 0;
+        self.next = self.next.min(again);
+        self.phase = Phase::Between;
+        if let Some((plan, log)) = &self.head {
+            let from = match (&plan.numbering, in_log) {
+                (Numbering::OnePerBlock, _) => plan.first_block.saturating_add(again.get().saturating_sub(1)),
+                (Numbering::Fields(_), Some(after)) => {
+                    // 0 if the record cannot be read any more.
+                    let record = log.read(after).ok().flatten();
+                    record.and_then(|record| named_block(plan, &record)).map_or(0, |block| block + 1)
+                }
+                (Numbering::Fields(_), None) => plan.first_block,
+            };
+            self.covered.take_back(from);
+        }
+        is_given.then_some(Line::RolledBack { after })
+    }
+}
+
+/// Returns the lines that a chunk would have in which this record of the log has the number `id`.
+fn rows_of(
+    plan: &Plan,
+    types: TypeSet,
+    walk: &mut Walk,
+    record: Record,
+    id: TransId,
+) -> Result<Vec<Line>, Error> {
+    let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
+    // Only the sealer checks links. A reader returns what the log contains.
+    let placed = walk.step_unlinked(plan, record.id, &document)?;
+    if plan.raw_table().is_some() {
+        return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
+    }
+    let mut tables = Tables::new(plan, types, &Keys::All);
+    let Record { type_no, appended_at, ref bytes, .. } = record;
+    let record = RecordRef { id, type_no, appended_at, bytes };
+    tables.push(Row { placed: &placed, record, document: &document });
+    let mut rows = ChunkRows::of(tables.finish()?);
+    iter::from_fn(|| rows.next().transpose()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn gaps_are_what_lies_between_lines() {
+        let mut covered = Covered::default();
+        for block in [7, 7, 8, 20] {
+            covered.add(&(5..100), block);
+        }
+        assert_eq!((covered.first, covered.last, covered.lines), (Some(7), Some(20), 4));
+        assert_eq!(covered.gaps, [5..7, 9..20]);
+        covered.take_back(10);
+        assert_eq!((covered.last, covered.gaps.as_slice()), (Some(9), [5..7, 9..10].as_slice()));
+        covered.take_back(5);
+        assert_eq!((covered.first, covered.last), (None, None));
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads the rows of a chunk's files in the order in which their records were appended. Some thousand rows of
+//! each file are in memory at a time.
+
+use chunk_store::{Error, FileKind, Manifest, Store};
+use std::iter;
+use std::time::{Duration, UNIX_EPOCH};
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{
+    ArrowTimestampType, Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType,
+    TimestampMillisecondType, TimestampNanosecondType, UInt32Type, UInt64Type,
+};
+use arrow_array::{Array, RecordBatch};
+use arrow_schema::{ArrowError, DataType, TimeUnit};
+use rtrans::{Record, TransId, TypeNo};
+use serde_json::{Map, Value};
+
+use crate::files::parquet_file::{self, unread};
+use crate::plan::{BLOCK_NUMBER, TRANSID};
+use crate::read::reading::Line;
+use crate::rows::tables::Filled;
+use crate::values::column::Decimal;
+use crate::values::time_text::rfc3339;
+
+/// The rows of one chunk.
+pub(crate) struct ChunkRows {
+    files: Vec<FileRows>,
+}
+
+/// The rows of one table.
+struct FileRows {
+    name: String,
+    kind: FileKind,
+    batches: Box<dyn Iterator<Item = Batch> + Send>,
+    batch: Option<RecordBatch>,
+    row: usize,
+}
+
+impl ChunkRows {
+    /// Opens the files of a chunk: only the one with the unchanged records if there is one, or else all of
+    /// them.
+    pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
+        let names: Vec<&str> = match manifest.raw_file() {
+            Some((name, _)) => vec![name],
+            None => manifest.files.keys().map(String::as_str).collect(),
+        };
+        let mut files = Vec::new();
+        for name in names {
+            let batches = parquet_file::reader(name, store.read_file(manifest, name)?)?;
+            let kind = manifest.files.get(name).map_or(FileKind::Table, |file| file.kind);
+            files.push(FileRows::new(name.to_owned(), kind, batches));
+        }
+        Ok(ChunkRows { files })
+    }
+
+    /// Returns the rows of tables that were just filled.
+    pub(crate) fn of(tables: Vec<Filled>) -> ChunkRows {
+        let file = |Filled { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
+        ChunkRows { files: tables.into_iter().map(file).collect() }
+    }
+
+    /// Returns the next row: that of the earliest record in any of the files.
+    pub(crate) fn next(&mut self) -> Result<Option<Line>, Error> {
+        let mut earliest: Option<(u64, &mut FileRows)> = None;
+        for file in &mut self.files {
+            if let Some(transid) = file.transid()?
+                && earliest.as_ref().is_none_or(|(least, _)| transid < *least)
+            {
+                earliest = Some((transid, file));
+            }
+        }
+        earliest.map(|(_, file)| file.take()).transpose()
+    }
+}
+
+/// Some thousand rows.
+type Batch = Result<RecordBatch, ArrowError>;
+
+impl FileRows {
+    fn new(name: String, kind: FileKind, batches: impl Iterator<Item = Batch> + Send + 'static) -> FileRows {
+        FileRows { name, kind, batches: Box::new(batches), batch: None, row: 0 }
+    }
+
+    /// Returns the record id of the next row; `None` after the last.
+    fn transid(&mut self) -> Result<Option<u64>, Error> {
+        loop {
+            if let Some(batch) = self.batch.as_ref().filter(|batch| self.row < batch.num_rows()) {
+                return number(batch, TRANSID, self.row).map(Some).ok_or_else(|| self.odd(TRANSID));
+            }
+            let Some(batch) = self.batches.next() else { return Ok(None) };
+            self.batch = Some(batch.map_err(|error| unread(&self.name, error))?);
+            self.row = 0;
+        }
+    }
+
+    /// Returns the row that `transid` has found.
+    fn take(&mut self) -> Result<Line, Error> {
+        let row = self.row;
+        self.row = row.saturating_add(1);
+        let Some(batch) = &self.batch else { return Err(self.odd(TRANSID)) };
+        let block = number(batch, BLOCK_NUMBER, row).ok_or_else(|| self.odd(BLOCK_NUMBER))?;
+        let id = number(batch, TRANSID, row).and_then(TransId::new).ok_or_else(|| self.odd(TRANSID))?;
+        if self.kind == FileKind::Raw {
+            let record = record(batch, row, id).ok_or_else(|| self.odd("bytes"))?;
+            return Ok(Line::Record { block, record });
+        }
+        let mut values = Map::new();
+        for (field, column) in batch.schema().fields().iter().zip(batch.columns()) {
+            let value = value(column.as_ref(), row).ok_or_else(|| self.odd(field.name()))?;
+            values.insert(field.name().clone(), value);
+        }
+        let table = self.name.strip_suffix(".parquet").unwrap_or(&self.name).to_owned();
+        Ok(Line::Row { block, id, table, values })
+    }
+
+    fn odd(&self, column: &str) -> Error {
+        Error::damaged(&self.name, format!("its column {column} is not as it was written"))
+    }
+}
+
+fn number(batch: &RecordBatch, name: &str, row: usize) -> Option<u64> {
+    let column = batch.column_by_name(name)?;
+    if column.is_null(row) {
+        return None;
+    }
+    match column.as_primitive_opt::<Int64Type>() {
+        Some(column) => u64::try_from(column.value(row)).ok(),
+        // Stores of the first releases have unsigned numbers.
+        None => Some(column.as_primitive_opt::<UInt64Type>()?.value(row)),
+    }
+}
+
+fn record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
+    let type_no = batch.column_by_name("type")?.as_primitive_opt::<UInt32Type>()?;
+    let times = batch.column_by_name("appended_at")?.as_primitive_opt::<TimestampMicrosecondType>()?;
+    let bytes = batch.column_by_name("bytes")?.as_binary_opt::<i64>()?;
+    let micros = times.is_valid(row).then(|| u64::try_from(times.value(row)).ok()).flatten();
+    Some(Record {
+        id,
+        type_no: TypeNo(type_no.value(row)),
+        appended_at: micros.and_then(|micros| UNIX_EPOCH.checked_add(Duration::from_micros(micros))),
+        bytes: bytes.value(row).to_vec(),
+    })
+}
+
+/// Returns a time as text. Some sealed numbers are beyond every calendar, and stay numbers.
+fn time<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
+    let times = column.as_primitive_opt::<T>()?;
+    let text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
+    Some(text.map_or_else(|| times.value(row).into(), Value::from))
+}
+
+/// Returns a cell as JSON: bytes as `0x` and digits, times as RFC 3339.
+fn value(column: &dyn Array, row: usize) -> Option<Value> {
+    if column.is_null(row) {
+        return Some(Value::Null);
+    }
+    Some(match column.data_type() {
+        DataType::Boolean => Value::from(column.as_boolean_opt()?.value(row)),
+        DataType::UInt32 => Value::from(column.as_primitive_opt::<UInt32Type>()?.value(row)),
+        DataType::UInt64 => Value::from(column.as_primitive_opt::<UInt64Type>()?.value(row)),
+        DataType::Int64 => Value::from(column.as_primitive_opt::<Int64Type>()?.value(row)),
+        DataType::Float64 => Value::from(column.as_primitive_opt::<Float64Type>()?.value(row)),
+        DataType::Decimal128(..) => {
+            let column = column.as_primitive_opt::<Decimal128Type>()?;
+            match u64::try_from(column.value(row)) {
+                // A column of the type `u64`.
+                Ok(value) if *column.data_type() == Decimal::U64.data_type() => Value::from(value),
+                // As text, because most readers of JSON lose digits of a long number.
+                _ => Value::from(column.value_as_string(row)),
+            }
+        }
+        DataType::Date32 => {
+            let days = column.as_primitive_opt::<Date32Type>()?;
+            days.value_as_date(row).map_or_else(|| days.value(row).into(), |day| day.to_string().into())
+        }
+        DataType::List(_) => {
+            let items = column.as_list_opt::<i32>()?.value(row);
+            (0..items.len()).map(|item| value(items.as_ref(), item)).collect::<Option<Vec<_>>>()?.into()
+        }
+        DataType::Utf8 => Value::from(column.as_string_opt::<i32>()?.value(row)),
+        DataType::Binary => {
+            Value::from(format!("0x{}", hex::encode(column.as_binary_opt::<i32>()?.value(row))))
+        }
+        DataType::LargeBinary => {
+            Value::from(format!("0x{}", hex::encode(column.as_binary_opt::<i64>()?.value(row))))
+        }
+        DataType::Timestamp(TimeUnit::Millisecond, _) => time::<TimestampMillisecondType>(column, row)?,
+        DataType::Timestamp(TimeUnit::Microsecond, _) => time::<TimestampMicrosecondType>(column, row)?,
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => time::<TimestampNanosecondType>(column, row)?,
+        _ => return None,
+    })
+}

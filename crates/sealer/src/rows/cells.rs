@@ -1,0 +1,149 @@
+//! `Cells`: one column of a table while it is filled. Unlike Arrow's builders, it can take rows back, so the
+//! values of a record go straight into their columns before it is known that all of them fit.
+
+use std::mem;
+
+use arrow_buffer::{ArrowNativeType, Buffer, NullBuffer};
+use arrow_data::ArrayData;
+use arrow_schema::{ArrowError, DataType};
+
+use crate::values::value::Cell;
+
+/// The cells of a column of any type.
+#[derive(Debug, Default)]
+pub(crate) struct Cells {
+    /// For each cell its number, the bits of its float, or how many bytes or items it has.
+    numbers: Vec<i128>,
+    is_there: Vec<bool>,
+    /// All texts or bytes, one after the other.
+    bytes: Vec<u8>,
+    /// The items of all lists.
+    items: Option<Box<Cells>>,
+}
+
+impl Cells {
+    #[inline]
+    pub(crate) fn push(&mut self, cell: &Cell<'_>) {
+        let number = match cell {
+            Cell::Null => 0,
+            Cell::Bool(is_true) => (*is_true).into(),
+            Cell::Whole(number) => *number,
+            Cell::F64(number) => number.to_bits().into(),
+            Cell::Text(text) => self.add_bytes(text.as_bytes()),
+            Cell::Bytes(bytes) => self.add_bytes(bytes),
+            Cell::List(list) => self.add_items(list),
+        };
+        self.numbers.push(number);
+        self.is_there.push(!matches!(cell, Cell::Null));
+    }
+
+    fn add_bytes(&mut self, bytes: &[u8]) -> i128 {
+        self.bytes.extend_from_slice(bytes);
+        bytes.len() as i128
+    }
+
+    fn add_items(&mut self, list: &[Cell<'_>]) -> i128 {
+        let items = self.items.get_or_insert_default();
+        for item in list {
+            items.push(item);
+        }
+        list.len() as i128
+    }
+
+    /// Removes the cells after the first `len`.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.is_there.truncate(len);
+        let removed = self.numbers.split_off(len);
+        let parts = || narrow::<usize>(removed.iter().sum());
+        if let Some(items) = &mut self.items {
+            items.truncate(items.numbers.len() - parts());
+        } else if !self.bytes.is_empty() {
+            self.bytes.truncate(self.bytes.len() - parts());
+        }
+    }
+
+    /// Takes all cells out, as a column of this type.
+    pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
+        let nulls = NullBuffer::from(self.is_there.as_slice());
+        let column = ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(Some(nulls));
+        let room = Vec::with_capacity(self.bytes.len());
+        let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
+        let column = match of {
+            DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
+            DataType::Utf8 | DataType::Binary => column.buffers(vec![self.offsets::<i32>(), bytes]),
+            DataType::LargeBinary => column.buffers(vec![self.offsets::<i64>(), bytes]),
+            DataType::List(field) => {
+                let items = self.items.get_or_insert_default().take(field.data_type())?;
+                column.add_buffer(self.offsets::<i32>()).add_child_data(items)
+            }
+            DataType::Decimal128(..) => column.add_buffer(self.values::<i128>()),
+            DataType::Date32 => column.add_buffer(self.values::<i32>()),
+            DataType::UInt32 => column.add_buffer(self.values::<u32>()),
+            DataType::UInt64 | DataType::Float64 => column.add_buffer(self.values::<u64>()),
+            _ => column.add_buffer(self.values::<i64>()),
+        };
+        self.numbers.clear();
+        self.is_there.clear();
+        column.build()
+    }
+
+    fn values<T: ArrowNativeType + TryFrom<i128>>(&self) -> Buffer {
+        Buffer::from_vec(self.numbers.iter().map(|number| narrow::<T>(*number)).collect())
+    }
+
+    /// Returns where each cell begins, and where the last one ends.
+    fn offsets<T: ArrowNativeType + TryFrom<i128>>(&self) -> Buffer {
+        let mut end = 0;
+        let ends = [0].iter().chain(&self.numbers).map(|len| {
+            end += len;
+            narrow::<T>(end)
+        });
+        Buffer::from_vec(ends.collect())
+    }
+}
+
+fn narrow<T: TryFrom<i128>>(number: i128) -> T {
+    T::try_from(number).ok().expect("a cell fits its column")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow_array::builder::{ListBuilder, StringBuilder};
+    use arrow_array::{Array, Float64Array, StringArray};
+    use arrow_schema::Field;
+
+    use super::*;
+
+    /// Adds the cells, with a row that is taken back after each of them.
+    fn column(of: &DataType, kept: &[Cell<'_>], misfit: &Cell<'_>) -> ArrayData {
+        let mut cells = Cells::default();
+        for (before, cell) in kept.iter().enumerate() {
+            cells.push(cell);
+            cells.push(misfit);
+            cells.truncate(before + 1);
+        }
+        let column = cells.take(of).unwrap();
+        assert!(cells.take(of).unwrap().is_empty());
+        column
+    }
+
+    #[test]
+    fn a_row_that_is_taken_back_leaves_nothing() {
+        let text = |text: &'static str| Cell::Text(text.into());
+        let numbers = column(&DataType::Float64, &[Cell::F64(-1.5), Cell::Null], &Cell::F64(-2.0));
+        assert_eq!(numbers, Float64Array::from(vec![Some(-1.5), None]).into_data());
+        let texts = column(&DataType::Utf8, &[text(""), text("é"), Cell::Null, text("b")], &text("gone"));
+        assert_eq!(texts, StringArray::from(vec![Some(""), Some("é"), None, Some("b")]).into_data());
+
+        let of = DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)));
+        let kept = [Cell::Null, Cell::List(vec![text("a"), Cell::Null]), Cell::List(vec![text("bc")])];
+        let mut expected = ListBuilder::new(StringBuilder::new());
+        expected.extend([None, Some(vec![Some("a"), None]), Some(vec![Some("bc")])]);
+        assert_eq!(
+            column(&of, &kept, &Cell::List(vec![text("x"), text("yz")])),
+            expected.finish().into_data()
+        );
+    }
+}

@@ -1,0 +1,237 @@
+//! Turns records into tables: fills the columns of the plan row by row. Records that fit no table are put
+//! into the table of rejected records, with the reason.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use arrow_array::{RecordBatch, make_array};
+use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use chunk_store::{Error, FileKind};
+use rtrans::RecordRef;
+
+use crate::plan::{BLOCK_NUMBER, Columns, Plan, REJECTED, TRANSID, Table};
+use crate::rows::cells::Cells;
+use crate::rows::trial::Misfits;
+use crate::rows::walk::{Document, Placed};
+use crate::values::column::{Column, TypeSet, timestamp};
+use crate::values::json_path::Keys;
+use crate::values::value::Cell;
+
+/// A record with its block. Its id is the one that it has in the store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Row<'a> {
+    pub(crate) placed: &'a Placed,
+    pub(crate) record: RecordRef<'a>,
+    pub(crate) document: &'a Document<'a>,
+}
+
+impl Row<'_> {
+    /// Returns the block and the id of the record, with which each row begins.
+    fn ids(self) -> [Cell<'static>; 2] {
+        [self.placed.block, self.record.id.get()].map(|number| Cell::Whole(number.into()))
+    }
+}
+
+/// Rows of a table, ready to be encoded.
+#[derive(Clone, Debug)]
+pub(crate) struct Filled {
+    pub(crate) file: String,
+    pub(crate) kind: FileKind,
+    pub(crate) batch: RecordBatch,
+}
+
+/// How many rows of a table, or bytes of their payloads, are handed over at once. Only the rows of that table
+/// count, because a file must not depend on the time at which its records arrived. The number of rows is a
+/// multiple of 1,024, after which a file can be cut.
+const BATCH_ROWS: usize = 8 << 10;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// The tables of one chunk while they are filled.
+pub(crate) struct Tables<'a> {
+    filling: Vec<(&'a Table, Filling<'a>)>,
+    rejected: Filling<'a>,
+    /// The records that were rejected so far.
+    pub(crate) misfits: Option<Misfits>,
+}
+
+impl<'a> Tables<'a> {
+    /// Returns tables without rows. The documents must be read with these keys.
+    pub(crate) fn new(plan: &'a Plan, types: TypeSet, keys: &Keys) -> Tables<'a> {
+        let raw_file = plan.raw_table().map(|table| table.file.as_str());
+        let tables = plan.tables.iter().map(|table| {
+            let kind = if raw_file == Some(&table.file) { FileKind::Raw } else { FileKind::Table };
+            let (fields, keys) = match &table.columns {
+                Columns::Raw => (raw_fields().into(), Vec::new()),
+                Columns::Typed(columns) => {
+                    columns.iter().map(|column| (column.field(types), keys.find(&column.from))).unzip()
+                }
+            };
+            (table, Filling { keys, ..Filling::new(&table.file, kind, types, fields) })
+        });
+        let rejected = [&raw_fields()[..], &[Field::new("reason", DataType::Utf8, false)]].concat();
+        Tables {
+            filling: tables.collect(),
+            rejected: Filling::new(REJECTED, FileKind::Rejected, types, rejected),
+            misfits: None,
+        }
+    }
+
+    /// Adds a record to each table that wants it. The record is rejected if it names no block, or if it fits
+    /// none of these tables.
+    pub(crate) fn push(&mut self, row: Row<'_>) {
+        let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
+        let (mut is_wanted, mut fits) = (false, false);
+        for (table, filling) in self.filling.iter_mut().filter(|(table, _)| table.wants(row)) {
+            is_wanted = true;
+            match &table.columns {
+                Columns::Raw => filling.push_raw(row, None),
+                // Without a block of its own, the record would seem to belong to the previous block.
+                Columns::Typed(_) if row.placed.misfit.is_some() => {}
+                Columns::Typed(columns) => match filling.push(columns, row) {
+                    Ok(()) => fits = true,
+                    Err(reason) => reasons.push(format!("{}: {reason}", table.file)),
+                },
+            }
+        }
+        if !is_wanted {
+            reasons.push(self.unwanted(row));
+        }
+        if reasons.is_empty() || (fits && row.placed.misfit.is_none()) {
+            return;
+        }
+        let why = reasons.join("; ");
+        self.rejected.push_raw(row, Some(&why));
+        Misfits::count(&mut self.misfits, row.record.id, why);
+    }
+
+    /// Returns why no table wants a record.
+    fn unwanted(&self, row: Row<'_>) -> String {
+        match row.document {
+            Err(reason) => reason.clone(),
+            Ok(_) if self.filling.iter().any(|(table, _)| table.takes(row.record.type_no.0)) => {
+                "it is not what `where` asks for in any table".to_owned()
+            }
+            Ok(_) => format!("no table takes type {}", row.record.type_no.0),
+        }
+    }
+
+    fn all(&mut self) -> impl Iterator<Item = &mut Filling<'a>> {
+        self.filling.iter_mut().map(|(_, filling)| filling).chain([&mut self.rejected])
+    }
+
+    /// Hands over the rows of each table that has enough of them.
+    pub(crate) fn take_many(&mut self, hand_over: &mut dyn FnMut(Filled)) -> Result<(), Error> {
+        let mut full =
+            self.all().filter(|filling| filling.rows >= BATCH_ROWS || filling.bytes >= BATCH_BYTES);
+        full.try_for_each(|filling| filling.take().map(&mut *hand_over))
+    }
+
+    /// Returns the remaining rows of all tables of the plan, also of empty ones, and the rejected records if
+    /// there are any.
+    pub(crate) fn finish(mut self) -> Result<Vec<Filled>, Error> {
+        let is_left = |filling: &&mut Filling<'_>| filling.kind != FileKind::Rejected || filling.rows > 0;
+        self.all().filter(is_left).map(Filling::take).collect()
+    }
+}
+
+impl Table {
+    /// Whether the table wants a record.
+    fn wants(&self, row: Row<'_>) -> bool {
+        self.takes(row.record.type_no.0)
+            && (self.filter.is_empty() || matches!(row.document, Ok(document) if self.filter.takes(document)))
+    }
+}
+
+/// Returns the columns of each table, also of the one for rejected records.
+pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
+    let mut tables = Tables::new(plan, types, &Keys::All);
+    tables.all().map(|filling| (filling.file.to_owned(), SchemaRef::clone(&filling.schema))).collect()
+}
+
+/// The columns for unchanged records.
+fn raw_fields() -> [Field; 3] {
+    [
+        Field::new("type", DataType::UInt32, false),
+        Field::new("appended_at", timestamp(TimeUnit::Microsecond), true),
+        Field::new("bytes", DataType::LargeBinary, false),
+    ]
+}
+
+/// One table, with the rows that were not handed over yet.
+struct Filling<'a> {
+    file: &'a str,
+    kind: FileKind,
+    types: TypeSet,
+    schema: SchemaRef,
+    columns: Vec<Cells>,
+    /// For each column with values from payloads, the index of its key in the documents.
+    keys: Vec<Option<usize>>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl<'a> Filling<'a> {
+    /// Creates a table with these columns after the block and the id of the record.
+    fn new(file: &'a str, kind: FileKind, types: TypeSet, fields: Vec<Field>) -> Filling<'a> {
+        let id_type = if types == TypeSet::First { DataType::UInt64 } else { DataType::Int64 };
+        let ids = [BLOCK_NUMBER, TRANSID].map(|name| Field::new(name, id_type.clone(), false));
+        let schema = Schema::new(ids.into_iter().chain(fields).collect::<Vec<_>>());
+        let columns = schema.fields().iter().map(|_| Cells::default()).collect();
+        let schema = Arc::new(schema);
+        Filling { file, kind, types, schema, columns, keys: Vec::new(), rows: 0, bytes: 0 }
+    }
+
+    /// Adds an unchanged record. Only the table of rejected records has a column for the reason.
+    fn push_raw(&mut self, row: Row<'_>, reason: Option<&str>) {
+        let [block, id] = row.ids();
+        let cells = [
+            block,
+            id,
+            Cell::Whole(row.record.type_no.0.into()),
+            row.record.appended_at.and_then(micros).map_or(Cell::Null, Cell::Whole),
+            Cell::Bytes(Cow::Borrowed(row.record.bytes)),
+            reason.map_or(Cell::Null, |reason| Cell::Text(Cow::Borrowed(reason))),
+        ];
+        self.columns.iter_mut().zip(&cells).for_each(|(column, cell)| column.push(cell));
+        self.count(row);
+    }
+
+    /// Adds all values of a record, or none if one does not fit.
+    fn push(&mut self, columns: &[Column], row: Row<'_>) -> Result<(), String> {
+        let document = row.document.as_ref().map_err(String::clone)?;
+        let (ids, others) = self.columns.split_at_mut(2);
+        for (done, ((column, key), cells)) in columns.iter().zip(&self.keys).zip(&mut *others).enumerate() {
+            let mut cell = Cell::Null;
+            if let Err(reason) = column.fill(&mut cell, document, *key, self.types) {
+                others.iter_mut().take(done).for_each(|cells| cells.truncate(self.rows));
+                return Err(reason);
+            }
+            cells.push(&cell);
+        }
+        ids.iter_mut().zip(&row.ids()).for_each(|(column, cell)| column.push(cell));
+        self.count(row);
+        Ok(())
+    }
+
+    fn count(&mut self, row: Row<'_>) {
+        self.rows += 1;
+        self.bytes += row.record.bytes.len();
+    }
+
+    /// Takes the rows out of the table.
+    fn take(&mut self) -> Result<Filled, Error> {
+        (self.rows, self.bytes) = (0, 0);
+        let columns = self.columns.iter_mut().zip(self.schema.fields());
+        let columns: Result<_, _> =
+            columns.map(|(cells, field)| cells.take(field.data_type()).map(make_array)).collect();
+        let batch = columns.and_then(|columns| RecordBatch::try_new(SchemaRef::clone(&self.schema), columns));
+        // All columns have the same length, so this does not fail.
+        let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
+        Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(unmade)? })
+    }
+}
+
+fn micros(time: SystemTime) -> Option<i128> {
+    i128::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
+}

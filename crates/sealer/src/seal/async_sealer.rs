@@ -1,0 +1,86 @@
+//! `AsyncSealer`: a sealer for async programs.
+
+use std::panic::resume_unwind;
+
+use chunk_store::{Error, Manifest};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::seal::sealer::{Sealer, Step};
+
+/// A [`Sealer`] with an async interface. It runs on tokio's threads for blocking work.
+///
+/// ```
+/// use sealer::{AsyncSealer, Plan, Sealer, Source};
+///
+/// # let home = tempfile::tempdir()?;
+/// # let (dir, store) = (home.path().join("log"), format!("file://{}", home.path().join("store").display()));
+/// # let log = rtrans::Log::open(&dir, rtrans::Options::default())?;
+/// # for _ in 0..10 { log.append(rtrans::TypeNo(1), b"x")?; }
+/// # let plan = Plan::parse(&format!(r#"dataset = "trial"
+/// #     store = "{store}"
+/// #     numbering = "one-per-block"
+/// #     finality = {{ lag = 0 }}
+/// #     cut = {{ records = 5 }}
+/// #     table = [{{ file = "records.parquet", columns = "raw" }}]"#))?;
+/// # let reader = rtrans::Reader::open(&dir)?;
+/// # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
+/// let mut sealer = AsyncSealer::new(Sealer::open(plan, Source::Reader(reader))?);
+/// let chunk = sealer.next().await?;
+/// assert_eq!(chunk.first_block..=chunk.last_block, 0..=4);
+/// # Ok::<(), sealer::Error>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+pub struct AsyncSealer {
+    /// `None` while a step runs.
+    idle: Option<Box<Sealer>>,
+    work: Option<JoinHandle<Worked>>,
+}
+
+/// The sealer and the result of its step.
+type Worked = (Box<Sealer>, Result<Step, Error>);
+
+impl AsyncSealer {
+    /// Wraps a sealer.
+    pub fn new(sealer: Sealer) -> AsyncSealer {
+        AsyncSealer { idle: Some(Box::new(sealer)), work: None }
+    }
+
+    /// Waits until a chunk is sealed, and returns it. If the future is dropped earlier, the current step
+    /// still runs to its end, and the next call returns its result.
+    ///
+    /// # Errors
+    /// Those of [`Sealer::step`]. After any error it can be called again.
+    pub async fn next(&mut self) -> Result<Manifest, Error> {
+        loop {
+            match self.step().await? {
+                Step::Sealed(chunk) => return Ok(*chunk),
+                Step::Overtaken | Step::Waiting { .. } => {}
+            }
+        }
+    }
+
+    /// Returns the sealer between two calls, for example to read its rejected records. `None` while a step
+    /// still runs for a call that was dropped.
+    pub fn sealer(&self) -> Option<&Sealer> {
+        self.idle.as_deref()
+    }
+
+    /// Runs one step, and waits for new records if there is nothing to seal.
+    async fn step(&mut self) -> Result<Step, Error> {
+        if let Some(mut sealer) = self.idle.take() {
+            self.work = Some(spawn_blocking(|| {
+                let step = match sealer.step() {
+                    Ok(Step::Waiting { records }) => sealer.wait().map(|()| Step::Waiting { records }),
+                    step => step,
+                };
+                (sealer, step)
+            }));
+        }
+        let work = self.work.as_mut().expect("a sealer is idle or at work");
+        let (sealer, step) = work.await.unwrap_or_else(|error| resume_unwind(error.into_panic()));
+        self.idle = Some(sealer);
+        step
+    }
+}

@@ -1,0 +1,209 @@
+//! `continue_store`: lets a new, restored or rolled back log continue a store, and keeps the records of both.
+
+use chunk_store::{
+    Error, Halt, Join, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest, register,
+};
+use rtrans::{Reader, TransId};
+
+use crate::plan::{Late, Numbering, Plan};
+use crate::seal::resume_point::{expect_dataset, next_named};
+
+/// How often a sealer of the old log may add a chunk in the meantime.
+const RACES_MAX: usize = 8;
+
+/// Why a store may be unable to prove where the records of a log begin.
+const UNKNOWN: &str =
+    "an earlier version sealed it, its notes in timelines/ are gone, or the log keeps no timelines";
+
+/// What a person has decided beyond the continuation itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Continuation {
+    /// The first record of the log that is not in the store. It is only needed where the store cannot prove it.
+    pub from: Option<TransId>,
+    /// Whether to continue although records were trimmed before they were sealed, or manifests are missing. It
+    /// also lets `from` overrule the store.
+    pub accepts_loss: bool,
+}
+
+/// How a log continues a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Continued {
+    /// False if the log belonged to the store already, and nothing was written.
+    pub is_changed: bool,
+    /// The first record of the log that is not sealed.
+    pub first_in_log: TransId,
+    /// The number that this record has in the tables.
+    pub first_in_store: TransId,
+    /// How many records the log has from there on.
+    pub unsealed: u64,
+    /// The first and the last of the records that were trimmed before they were sealed.
+    pub lost: Option<(TransId, TransId)>,
+    /// The first record of the log that the plan will reject, because its block is sealed already.
+    pub first_late: Option<TransId>,
+}
+
+/// Lets a log continue a store whose records it does not have, or not all of them. The sealed records stay. The
+/// log's own records follow them, with the next numbers of the store. The log keeps its ids.
+///
+/// A writer, sealers and readers may run at the same time, and the call can be repeated.
+///
+/// # Errors
+/// [`Error::Plan`] with the key `from` when the store cannot prove which records of the log it has, or proves
+/// that [`Continuation::from`] is wrong. [`Halt::TrimmedUnsealed`], [`Halt::StoreBehind`] and [`Error::Damaged`]
+/// for a loss that was not accepted. Errors of the store and the log.
+pub fn continue_store(
+    plan: &Plan,
+    log: &Reader,
+    store: &Store,
+    how: Continuation,
+) -> Result<Continued, Error> {
+    if plan.parent.is_some() {
+        return Err(Error::plan(
+            "parent",
+            "blocks are linked, so any log with the next block continues the store",
+        ));
+    }
+    let mut chain = ManifestChain::of(store);
+    chain.refresh()?;
+    expect_dataset(plan, &chain)?;
+    register(log, &plan.consumer, Role::Sealer)?;
+    let (mut is_changed, mut is_noted, mut lost) = (false, false, None);
+    for _ in 0..RACES_MAX {
+        // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+        let position = log.consumer_status(&plan.consumer)?.and_then(|status| status.position);
+        chain.refresh()?;
+        let mut origin = Origin::default();
+        let joined = match origin.join(&mut chain, log) {
+            Ok(Join::At(at)) => Some(at),
+            Ok(Join::Behind) | Err(Error::Halted(Halt::LogDiffers { .. })) => None,
+            Err(error) => return Err(error),
+        };
+        if let Err(missing) = origin.expect_whole() {
+            if !how.accepts_loss {
+                return Err(missing);
+            }
+            origin.forget_missing(store)?;
+            is_changed = true;
+        }
+        let head = chain.head();
+        let from = how.from.filter(|_| !is_noted);
+        let proved = proof(&origin, joined, head, log)?;
+        let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
+        if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
+            let what =
+                format!("this log continues the store with record {joined} already, and that cannot go back");
+            return Err(Error::plan("from", what));
+        }
+        let next = unsealed.max(log.first_id());
+        if next > unsealed {
+            if !how.accepts_loss {
+                return Err(Halt::TrimmedUnsealed { next: unsealed, first: next }.into());
+            }
+            lost = next.previous().map(|last| (unsealed, last));
+        }
+        let first_late = first_late(plan, head, log, next)?;
+        let sealed = head.and(next.previous());
+        if let Some(position) = position.filter(|position| Some(*position) > sealed) {
+            if joined.is_some() && !how.accepts_loss {
+                return Err(Halt::StoreBehind { position, sealed }.into());
+            }
+            open_consumer(log, &plan.consumer, Role::Sealer)?.reset(sealed)?;
+            is_changed = true;
+        }
+        match head.filter(|_| joined != Some(next)) {
+            // The next round sees whether the note counts.
+            Some(head) => origin.continue_with(store, head, log, next)?,
+            None => {
+                return Ok(Continued { is_changed, lost, first_late, ..continued(head, log, next) });
+            }
+        }
+        (is_changed, is_noted) = (true, true);
+    }
+    let what = "a sealer of another log still adds chunks to the store: stop it first".to_owned();
+    Err(Error::Store { what, is_transient: true })
+}
+
+/// Returns the first record of the log that the store does not have, or why the store cannot prove which it is.
+fn proof(
+    origin: &Origin,
+    joined: Option<TransId>,
+    head: Option<&Manifest>,
+    log: &Reader,
+) -> Result<Result<TransId, String>, Error> {
+    let first = joined.or_else(|| origin.first_unsealed(log));
+    if let (None, Some(TransId::FIRST), Some(head)) = (joined, first, head)
+        && let Some(id) = copy_of_last(head, log)?
+    {
+        return Ok(Err(format!(
+            "the log was written separately, but its record {id} equals the last sealed one"
+        )));
+    }
+    Ok(first.ok_or_else(|| UNKNOWN.to_owned()))
+}
+
+/// Returns the first record of another log that equals the last sealed one. Producers may have written the same
+/// records to both logs, or an import may have given them new ids.
+fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
+    let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+    for batch in log.batches(..) {
+        let batch = batch?;
+        let mut records = batch.records();
+        if let Some(copy) =
+            records.find(|one| record_digest(sealed, one.type_no, one.bytes) == head.last_record)
+        {
+            return Ok(Some(copy.id));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the first record from `next` on, if its block is sealed already and the plan rejects it for that.
+fn first_late(
+    plan: &Plan,
+    head: Option<&Manifest>,
+    log: &Reader,
+    next: TransId,
+) -> Result<Option<TransId>, Error> {
+    let Some(head) = head.filter(|_| plan.numbering != Numbering::OnePerBlock) else { return Ok(None) };
+    let (first, sealed) = (next_named(plan, log, next.get()..log.next_id().get())?, head.last_block);
+    match first.filter(|(_, block)| *block <= sealed) {
+        Some((id, block)) if plan.late == Late::Stop => {
+            let what =
+                format!("record {id} of the log names block {block}, and blocks up to {sealed} are sealed");
+            Err(Error::plan("late", format!("{what}, so sealing would stop")))
+        }
+        late => Ok(late.map(|(id, _)| id)),
+    }
+}
+
+/// Returns the first unsealed record: the one that the store proves, or else the one that a person names.
+fn first_unsealed(
+    proved: Result<TransId, String>,
+    how: Continuation,
+    log: &Reader,
+) -> Result<TransId, Error> {
+    let wrong = |what: String| Err(Error::plan("from", what));
+    match (proved, how.from) {
+        (Ok(proved), Some(named)) if proved != named && !how.accepts_loss => {
+            wrong(format!("the first record of the log that is not sealed is {proved}, and not {named}"))
+        }
+        (_, Some(named)) if named > log.next_id() => {
+            wrong(format!("the next record of the log is {}, and not {named}", log.next_id()))
+        }
+        (_, Some(first)) | (Ok(first), None) => Ok(first),
+        (Err(why), None) => wrong(format!("the store does not say which records of this log it has: {why}")),
+    }
+}
+
+fn continued(head: Option<&Manifest>, log: &Reader, next: TransId) -> Continued {
+    Continued {
+        is_changed: false,
+        first_in_log: next,
+        first_in_store: head.map_or(next, |head| TransId::after(TransId::new(head.last_transid))),
+        unsealed: log.next_id().get().saturating_sub(next.get()),
+        lost: None,
+        first_late: None,
+    }
+}

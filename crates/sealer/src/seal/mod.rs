@@ -1,0 +1,9 @@
+//! Makes chunks of the final records of a log, and publishes them.
+
+pub(crate) mod async_sealer;
+pub(crate) mod continuation;
+pub(crate) mod resume_point;
+pub(crate) mod scout;
+pub(crate) mod sealer;
+pub(crate) mod sealing;
+pub(crate) mod why;

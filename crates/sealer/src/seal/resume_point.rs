@@ -1,0 +1,278 @@
+//! `ResumePoint`: where a log continues after the sealed records.
+//!
+//! The store numbers records like the log that was sealed first. A log that continues the store later has other
+//! ids, and a note in the store says where it begins. Another machine may also have the same linked blocks in a
+//! log with other ids. There the next block is found by its own number, and the walk over its records checks its
+//! link to the previous block.
+
+use chunk_store::{Error, Halt, Join, Manifest, ManifestChain, Origin, compare_log};
+use rtrans::{Reader, Record, TransId};
+
+use crate::plan::{Late, Plan};
+use crate::rows::walk::{Walk, document_to_walk};
+use crate::values::json_path::Keys;
+
+/// The first unsealed record of a log, and its number in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ResumePoint {
+    pub(crate) in_log: TransId,
+    in_store: TransId,
+    /// The log does not contain the last sealed record, but it has a block that may follow it.
+    pub(crate) is_by_block: bool,
+}
+
+impl ResumePoint {
+    /// Returns the resume point at this record of the log. In an empty store a record keeps its id.
+    fn at(head: Option<&Manifest>, in_log: TransId) -> ResumePoint {
+        let in_store = head.map_or(in_log, |head| TransId::after(TransId::new(head.last_transid)));
+        ResumePoint { in_log, in_store, is_by_block: false }
+    }
+
+    /// Returns the resume point for a log with the record numbers of the store.
+    fn same(head: &Manifest) -> ResumePoint {
+        ResumePoint::at(Some(head), TransId::after(TransId::new(head.last_transid)))
+    }
+
+    /// Finds the resume point. `None` while the log has no record beyond the sealed ones, and lacks some of
+    /// these. The chain may grow by this.
+    ///
+    /// # Errors
+    /// [`Halt::LogDiffers`] when the log has another history, and the plan does not link blocks;
+    /// [`Halt::TrimmedUnsealed`] when blocks are linked, and the next one was trimmed; errors of the store and
+    /// the log.
+    pub(crate) fn find(
+        plan: &Plan,
+        chain: &mut ManifestChain,
+        origin: &mut Origin,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        if let Some((head, hash)) = linked(plan, chain.head()) {
+            return ResumePoint::by_block(plan, head, hash, log);
+        }
+        Ok(match origin.join(chain, log)? {
+            Join::At(in_log) => Some(ResumePoint::at(chain.head(), in_log)),
+            Join::Behind => None,
+        })
+    }
+
+    /// Finds the resume point without the store's notes. `None` where these would be needed.
+    pub(crate) fn by_last_record(
+        plan: &Plan,
+        head: Option<&Manifest>,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        let found = match (linked(plan, head), head) {
+            (Some((head, hash)), _) => ResumePoint::by_block(plan, head, hash, log),
+            (None, Some(head)) => compare_log(head, log).map(|()| Some(ResumePoint::same(head))),
+            (None, None) => Ok(Some(ResumePoint::at(None, log.first_id()))),
+        };
+        match found {
+            Err(Error::Halted(_)) => Ok(None),
+            found => Ok(found?.filter(|resume| resume.in_log >= log.first_id())),
+        }
+    }
+
+    /// Finds the resume point of linked blocks. Any log with the same blocks may continue them.
+    fn by_block(
+        plan: &Plan,
+        head: &Manifest,
+        hash: &str,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        let (same, compared, first) = (ResumePoint::same(head), compare_log(head, log), log.first_id());
+        let is_trimmed = match compared {
+            Ok(()) if first <= same.in_log => return Ok(Some(same)),
+            // Nothing was compared, because the log begins later.
+            Ok(()) => true,
+            Err(Error::Halted(Halt::LogDiffers { .. })) => false,
+            Err(error) => return Err(error),
+        };
+        let Some(in_log) = first_after(plan, log, head.last_block)? else { return Ok(None) };
+        if is_trimmed && !matches!(link(plan, log, in_log, hash)?, Ok(true)) {
+            return Err(Halt::TrimmedUnsealed { next: same.in_log, first }.into());
+        }
+        Ok(Some(ResumePoint { in_log, is_by_block: true, ..same }))
+    }
+
+    /// Finds the resume point for a reader. It reports trimmed records when it reaches them, and checks no links
+    /// but the one between the store and another log.
+    ///
+    /// # Errors
+    /// Those of [`ResumePoint::find`]; [`Halt::ParentDiffers`] when the log is on another fork.
+    pub(crate) fn to_read(
+        plan: &Plan,
+        chain: &mut ManifestChain,
+        origin: &mut Origin,
+        log: &Reader,
+    ) -> Result<Option<ResumePoint>, Error> {
+        expect_dataset(plan, chain)?;
+        let found = ResumePoint::find(plan, chain, origin, log);
+        origin.expect_whole()?;
+        match (found, linked(plan, chain.head())) {
+            (Err(Error::Halted(Halt::TrimmedUnsealed { .. })), Some((head, _))) => {
+                Ok(Some(ResumePoint::same(head)))
+            }
+            (Ok(Some(resume)), Some((_, hash))) if resume.is_by_block => {
+                link(plan, log, resume.in_log, hash)??;
+                Ok(Some(resume))
+            }
+            (found, _) => found,
+        }
+    }
+
+    /// Returns the same place in the store for a later record of the log.
+    pub(crate) fn moved_to(self, in_log: TransId) -> ResumePoint {
+        ResumePoint { in_log, in_store: self.to_store(in_log), ..self }
+    }
+
+    /// Returns what has to be added to an id of the log, modulo 2^64, to get the number in the store.
+    pub(crate) fn shift(self) -> u64 {
+        self.in_store.get().wrapping_sub(self.in_log.get())
+    }
+
+    /// Returns the number that a record of the log has in the store.
+    pub(crate) fn to_store(self, id: TransId) -> TransId {
+        moved(id, self.in_log, self.in_store)
+    }
+
+    /// Returns the record of the log that has this number in the store.
+    pub(crate) fn to_log(self, id: TransId) -> TransId {
+        moved(id, self.in_store, self.in_log)
+    }
+}
+
+/// Returns the last chunk and its last hash, if blocks are linked.
+fn linked<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, &'a str)> {
+    let head = head.filter(|_| plan.parent.is_some())?;
+    Some((head, head.last_hash.as_deref()?))
+}
+
+/// Checks that a store is empty, or has the plan's dataset.
+pub(crate) fn expect_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
+    let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
+    let what = format!("the store holds {:?}, the plan says {:?}", other.dataset, plan.dataset);
+    Err(Error::plan("dataset", what))
+}
+
+/// Compares the chain with the plan, with the log's records, and with the position that the log kept before the
+/// chain was read. Returns where the log continues, if it reaches that far. The chain may grow by this.
+///
+/// # Errors
+/// [`Error::Plan`] when the store belongs to another dataset; [`Halt::StoreBehind`], [`Halt::LogDiffers`];
+/// errors of the store and the log.
+pub(crate) fn check_compatibility(
+    plan: &Plan,
+    chain: &mut ManifestChain,
+    origin: &mut Origin,
+    log: &Reader,
+    position: Option<TransId>,
+) -> Result<Option<ResumePoint>, Error> {
+    expect_dataset(plan, chain)?;
+    let resume = ResumePoint::find(plan, chain, origin, log)?;
+    // Without links, the next record of such a log would be taken for a sealed one.
+    if let (None, Some(head), None) = (resume, chain.head(), linked(plan, chain.head())) {
+        let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
+        return Err(Halt::LogDiffers { sealed, last: log.last() }.into());
+    }
+    // A log that was trimmed before its first chunk begins late, and has no position yet.
+    let sealed =
+        resume.map_or_else(|| log.next_id().previous(), |resume| chain.head().and(resume.in_log.previous()));
+    match position.filter(|position| Some(*position) > sealed) {
+        Some(position) => Err(Halt::StoreBehind { position, sealed }.into()),
+        None => origin.expect_whole().map(|()| resume),
+    }
+}
+
+/// Shifts an id by the distance from `from` to `to`.
+fn moved(id: TransId, from: TransId, to: TransId) -> TransId {
+    let number = to.get().saturating_add(id.get()).saturating_sub(from.get());
+    TransId::new(number).unwrap_or(TransId::FIRST)
+}
+
+/// Checks that the block that begins with this record has the block with this hash as its parent. The inner
+/// result is false if the log does not have that block yet.
+fn link(plan: &Plan, log: &Reader, first: TransId, hash: &str) -> Result<Result<bool, Halt>, Error> {
+    let mut walk = Walk::new(0, Some(hash.to_owned()));
+    for batch in log.batches(first..) {
+        for record in batch?.records() {
+            let document = document_to_walk(plan, &Keys::All, record.type_no.0, record.bytes);
+            if let Err(halt) = walk.step(plan, record.id, record.type_no.0, &document) {
+                return Ok(Err(halt));
+            }
+            if walk.last_hash.as_deref() != Some(hash) {
+                return Ok(Ok(true));
+            }
+        }
+    }
+    Ok(Ok(false))
+}
+
+/// Returns the first record that names a later block than this one. Block numbers never fall, so a binary
+/// search finds it, unless the plan rejects late records: then all records are read.
+fn first_after(plan: &Plan, log: &Reader, block: u64) -> Result<Option<TransId>, Error> {
+    let (Some(first), Some(last)) = (log.first(), log.last()) else { return Ok(None) };
+    if plan.late == Late::Reject {
+        let mut next = first.get();
+        while let Some((id, named)) = next_named(plan, log, next..last.get() + 1)? {
+            if named > block {
+                return Ok(Some(id));
+            }
+            next = id.get() + 1;
+        }
+        return Ok(None);
+    }
+    let (mut low, mut high) = (first.get(), last.get() + 1);
+    let mut found = None;
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match next_named(plan, log, middle..high)? {
+            Some((id, named)) if named <= block => low = id.get() + 1,
+            Some((id, _)) => (high, found) = (middle, Some(id)),
+            None => high = middle,
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the first of these records that names its block, and the block.
+pub(crate) fn next_named(
+    plan: &Plan,
+    log: &Reader,
+    ids: std::ops::Range<u64>,
+) -> Result<Option<(TransId, u64)>, Error> {
+    for id in ids.filter_map(TransId::new) {
+        let Some(record) = log.read(id)? else { return Ok(None) };
+        if let Some(block) = named_block(plan, &record) {
+            return Ok(Some((id, block)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the block that a record names.
+pub(crate) fn named_block(plan: &Plan, record: &Record) -> Option<u64> {
+    let document = document_to_walk(plan, &Keys::All, record.type_no.0, &record.bytes);
+    let placed = Walk::new(0, None).step_unlinked(plan, record.id, &document).ok()?;
+    placed.misfit.is_none().then_some(placed.block)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn numbers_go_to_the_store_and_back() {
+        let id = |number| TransId::new(number).unwrap();
+        let resume = ResumePoint { in_log: id(10), in_store: id(4), is_by_block: true };
+        for (in_log, in_store) in [(10, 4), (12, 6), (8, 2)] {
+            assert_eq!(resume.to_store(id(in_log)), id(in_store));
+            assert_eq!(resume.to_log(id(in_store)), id(in_log));
+        }
+        assert_eq!(
+            resume.to_store(id(2)),
+            TransId::FIRST,
+            "it is sealed under another number, or not at all"
+        );
+    }
+}

@@ -1,0 +1,233 @@
+//! `Scout`: reads ahead over the final records of a log, to find where the next chunk ends.
+
+use chunk_store::{Error, record_digest, slowest_relay};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use host::Clock;
+use rtrans::{Likeness, Place, Reader, Record, RecordRef, TransId};
+
+use crate::plan::{Finality, Late, Numbering, Pending, Plan};
+use crate::rows::trial::Misfits;
+use crate::rows::walk::{Walk, document_to_walk, keys_to_walk};
+use crate::seal::sealing::{Base, trimmed};
+use crate::values::json_path::Keys;
+
+/// How many records are read backwards at most to find one that names its block.
+const UNNAMED_MAX: usize = 1_000;
+
+/// How far the scout has read.
+#[derive(Clone, Debug)]
+pub(crate) struct Scout {
+    /// The first record of the next chunk.
+    pub(crate) first: TransId,
+    walk: Walk,
+    keys: Keys,
+    /// The next record to look at.
+    next: TransId,
+    /// The size of the blocks that are complete and final.
+    pub(crate) whole: Pending,
+    /// The last record of these blocks.
+    whole_last: Option<TransId>,
+    /// The size of all records that were read.
+    read: Pending,
+    /// The other blocks that were read: number, last record, and the size of everything up to that record. The
+    /// newest one may still grow.
+    blocks: VecDeque<(u64, TransId, Pending)>,
+    /// The last record that was read, and its digest.
+    seen: Option<(Place, String)>,
+    /// Records that name no block.
+    pub(crate) unplaced: Option<Misfits>,
+    /// The last record, if the log is taken as complete: its last block is complete then, and the chunk need
+    /// not be full.
+    pub(crate) end: Option<TransId>,
+    /// Whether payloads may be skipped of records that cannot end a chunk. Their mistakes are only found when
+    /// the chunk is made, so no record may be finalized before that.
+    pub(crate) may_stride: bool,
+    /// The first record that a relay has not confirmed. It is not read, because a take-over would lose it.
+    unconfirmed: Option<TransId>,
+    /// When final records were first seen to wait, by the clock that never jumps.
+    waiting_since: Option<Duration>,
+}
+
+/// Returns true if the log still has this record and all records before it. The digest is compared too,
+/// because a program that does not keep timelines may have written to the log. `id` is the record's id in that
+/// digest.
+pub(crate) fn has_record(log: &Reader, place: Place, id: TransId, digest: &str) -> bool {
+    let is_same = |record: Record| record_digest(id, record.type_no, &record.bytes) == digest;
+    log.look(place).is_ok_and(|likeness| likeness == Likeness::Same)
+        && log.read(place.id).is_ok_and(|record| record.is_some_and(is_same))
+}
+
+impl Scout {
+    pub(crate) fn new(plan: &Plan, base: &Base<'_>) -> Scout {
+        Scout {
+            first: base.next(),
+            walk: base.walk(plan),
+            keys: keys_to_walk(plan),
+            next: base.next(),
+            whole: Pending::default(),
+            whole_last: None,
+            read: Pending::default(),
+            blocks: VecDeque::new(),
+            seen: None,
+            unplaced: None,
+            end: None,
+            may_stride: false,
+            unconfirmed: None,
+            waiting_since: None,
+        }
+    }
+
+    /// Returns true if the scout can continue: the next chunk still begins with the same record, and the last
+    /// record that was read is unchanged, so nothing before it was rolled back either.
+    pub(crate) fn can_continue(&self, first: TransId, log: &Reader) -> bool {
+        self.first == first
+            && self.seen.as_ref().is_none_or(|(place, digest)| has_record(log, *place, place.id, digest))
+    }
+
+    /// Reads on until a chunk is full or the log ends. Returns the last record of the next chunk, if there is
+    /// one.
+    pub(crate) fn find_end(
+        &mut self,
+        plan: &Plan,
+        log: &Reader,
+        mark: Option<TransId>,
+        clock: &Clock,
+    ) -> Result<Option<TransId>, Error> {
+        self.unconfirmed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
+        let has_names = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
+        if self.may_stride && has_names && self.next == self.first {
+            let start = self.clone();
+            if self.stride(plan, log)? {
+                self.read_on(plan, log, mark)?;
+            }
+            if plan.cut.is_full(&self.whole) {
+                return Ok(self.whole_last.filter(|last| self.is_confirmed(*last)));
+            }
+            // There is no full chunk yet, so it matters which blocks are complete: start again, without
+            // skipping.
+            *self = Scout { may_stride: false, ..start };
+        }
+        self.read_on(plan, log, mark)?;
+        let is_chunk = plan.cut.is_full(&self.whole) || self.is_old(plan, clock) || self.end.is_some();
+        // The position of a relay goes back when its servers have lost records.
+        Ok(self.whole_last.filter(|last| is_chunk && self.is_confirmed(*last)))
+    }
+
+    /// Returns whether the final records have waited long enough. Their times may lie in the future after the
+    /// system's clock has jumped, so the time for which they were seen to wait counts too.
+    fn is_old(&mut self, plan: &Plan, clock: &Clock) -> bool {
+        let Some(age) = plan.cut.age.filter(|_| self.whole.records > 0) else { return false };
+        let now = clock.monotonic();
+        plan.cut.is_due(&self.whole, clock.wall())
+            || now.saturating_sub(*self.waiting_since.get_or_insert(now)) >= age
+    }
+
+    /// Counts records by batch, while they are too few for a chunk. Returns true if the block of the last one
+    /// is known.
+    fn stride(&mut self, plan: &Plan, log: &Reader) -> Result<bool, Error> {
+        let first = self.first;
+        for batch in log.batches(first..) {
+            let (mut read, mut next) = (self.read, first);
+            for record in batch.map_err(|error| trimmed(first, error))?.records() {
+                read.add(record.bytes.len(), record.appended_at);
+                next = record.id.next();
+            }
+            if plan.cut.is_full(&read) || !self.is_confirmed(next) {
+                break;
+            }
+            (self.read, self.next) = (read, next);
+        }
+        let passed = (first.get()..self.next.get()).rev().filter_map(TransId::new);
+        for id in passed.take(UNNAMED_MAX) {
+            let Some(record) = log.read(id)? else { break };
+            let document = document_to_walk(plan, &self.keys, record.type_no.0, &record.bytes);
+            if let Some(block) = self.walk.names(plan, &document) {
+                self.blocks.extend(self.next.previous().map(|last| (block, last, self.read)));
+                // Links are checked from here on.
+                self.walk = Walk::new(block, None);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads records until a chunk is full, or until the next record cannot be sealed yet.
+    fn read_on(&mut self, plan: &Plan, log: &Reader, mark: Option<TransId>) -> Result<(), Error> {
+        self.take_final(plan, mark);
+        // A later rollback separates this timeline from the records that are read below.
+        let timeline = log.place(log.next_id()).timeline();
+        let mut batches = log.batches(self.next..);
+        while !self.is_over(plan, mark)
+            && let Some(batch) = batches.next()
+        {
+            let batch = batch.map_err(|error| trimmed(self.first, error))?;
+            let mut seen = None;
+            for record in batch.records() {
+                self.add(plan, record)?;
+                self.take_final(plan, mark);
+                seen = Some(record);
+                if self.is_over(plan, mark) {
+                    break;
+                }
+            }
+            if let Some(record) = seen {
+                let digest = record_digest(record.id, record.type_no, record.bytes);
+                self.seen = Some((Place::new(record.id, timeline), digest));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the chunk is full, or the next record cannot be sealed yet.
+    fn is_over(&self, plan: &Plan, mark: Option<TransId>) -> bool {
+        plan.cut.is_full(&self.whole)
+            || self.end.is_some_and(|end| self.next > end)
+            || (plan.finality == Finality::Mark && Some(self.next) > mark)
+            || !self.is_confirmed(self.next)
+    }
+
+    fn is_confirmed(&self, id: TransId) -> bool {
+        self.unconfirmed.is_none_or(|unconfirmed| id < unconfirmed)
+    }
+
+    fn add(&mut self, plan: &Plan, record: RecordRef<'_>) -> Result<(), Error> {
+        let document = document_to_walk(plan, &self.keys, record.type_no.0, record.bytes);
+        let placed = self.walk.step(plan, record.id, record.type_no.0, &document)?;
+        let is_misfit = placed.misfit.is_some();
+        if let Some(misfit) = placed.misfit {
+            Misfits::count(&mut self.unplaced, record.id, misfit);
+        }
+        self.read.add(record.bytes.len(), record.appended_at);
+        match self.blocks.back_mut() {
+            Some((block, last, size)) if *block == placed.block => (*last, *size) = (record.id, self.read),
+            // Records before the first one that names a block belong to that block.
+            None if is_misfit && self.whole_last.is_none() => {}
+            _ => self.blocks.push_back((placed.block, record.id, self.read)),
+        }
+        self.next = record.id.next();
+        Ok(())
+    }
+
+    /// Moves blocks that became final into `whole`, until they fill a chunk.
+    fn take_final(&mut self, plan: &Plan, mark: Option<TransId>) {
+        let Some((newest, newest_last, _)) = self.blocks.back().copied() else { return };
+        while !plan.cut.is_full(&self.whole)
+            && let Some((block, last, size)) = self.blocks.front().copied()
+        {
+            let is_complete = self.blocks.len() > 1 || plan.numbering == Numbering::OnePerBlock;
+            let is_final = match plan.finality {
+                Finality::Lag(_) if self.end == Some(newest_last) => true,
+                Finality::Lag(lag) => is_complete && block.saturating_add(lag) <= newest,
+                // Marks are set between blocks, so the newest block is complete if the mark is at its end.
+                Finality::Mark => mark == Some(last) || (is_complete && Some(last) <= mark),
+            };
+            if !is_final {
+                break;
+            }
+            (self.whole, self.whole_last) = (size, Some(last));
+            self.blocks.pop_front();
+        }
+    }
+}

@@ -1,0 +1,432 @@
+//! `Sealer`: the loop that makes chunks of the final records of a log, and publishes each chunk once.
+
+use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest};
+use std::time::Duration;
+
+use host::Clock;
+use rtrans::{Consumer, Likeness, Log, Moment, Place, Reader, Record, TransId};
+
+use crate::files::field_ids::FieldIds;
+use crate::plan::{Finality, Plan, Retain};
+use crate::rows::tables::schemas;
+use crate::rows::trial::{FIRST_CHUNK, Misfits};
+use crate::seal::resume_point::{ResumePoint, check_compatibility};
+use crate::seal::scout::Scout;
+use crate::seal::sealing::{Base, Made, make, reserve_directory};
+
+/// The longest wait for a record. Nothing wakes the sealer when the mark moves or when a record gets old.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How often a step begins again because the log was rolled back during it.
+const ROLLBACKS_MAX: usize = 8;
+
+/// The log that is sealed.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// This process writes the log. The sealer can read marks, finalize what it seals, and trim it.
+    Writer(Log),
+    /// Another process writes the log, or none does.
+    Reader(Reader),
+}
+
+/// The result of one step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+pub enum Step {
+    /// A chunk was sealed, by this sealer or by another one that made the same bytes.
+    Sealed(Box<Manifest>),
+    /// Another sealer published a different chunk first. This one continues after it.
+    Overtaken,
+    /// There are not enough final records for a chunk yet.
+    Waiting {
+        /// How many final records wait.
+        records: u64,
+    },
+}
+
+/// Seals a log into chunks.
+///
+/// A step that a crash interrupts is repeated from its beginning. The names of objects depend on their
+/// content alone, a manifest is written once, and only then the position in the log moves.
+///
+/// The methods wait for the log and the store, and block the thread. In async code use
+/// [`AsyncSealer`](crate::AsyncSealer).
+#[derive(Debug)]
+pub struct Sealer {
+    plan: Plan,
+    source: Source,
+    reader: Reader,
+    consumer: Consumer,
+    chain: ManifestChain,
+    clock: Clock,
+    /// `None` until the first step.
+    field_ids: Option<FieldIds>,
+    scout: Option<Scout>,
+    /// The log that the last chunk was made of.
+    origin: Origin,
+    /// The state of the log when the step began. The step counts only for records that were not rolled back
+    /// since.
+    began: Moment,
+    /// Where the log continues after the last sealed record; `None` while the log does not reach that far.
+    resume: Option<ResumePoint>,
+    /// The resume point that the consumer's position in the log was last moved to.
+    caught_up: Option<ResumePoint>,
+    checks_store: bool,
+    questions_first: bool,
+    /// The last record to seal, if the log is taken as complete.
+    end: Option<TransId>,
+    /// The records that the last chunk rejected.
+    rejected: Option<Misfits>,
+}
+
+impl Sealer {
+    /// Returns a sealer from a log into the plan's store. It registers as a consumer of the log, under the
+    /// plan's name for it. From now on the log keeps all records that are not sealed.
+    ///
+    /// # Errors
+    /// [`Error::Plan`] when the plan needs the log's writer and `source` is a reader; [`Error::Log`] with
+    /// [`rtrans::Error::Locked`] while another sealer of this log runs; [`Error::Store`].
+    pub fn open(plan: Plan, source: Source) -> Result<Sealer, Error> {
+        let store = Store::open(&plan.store)?;
+        Sealer::open_on(plan, source, &store, &Clock::system())
+    }
+
+    /// Like [`Sealer::open`], with a store that is already open, and a clock.
+    pub fn open_on(plan: Plan, source: Source, store: &Store, clock: &Clock) -> Result<Sealer, Error> {
+        let reader = match &source {
+            Source::Writer(log) => log.reader().clone(),
+            Source::Reader(reader) => {
+                let key = if plan.finality == Finality::Mark { "finality" } else { "retain" };
+                if plan.needs_writer() {
+                    return Err(Error::plan(key, "it needs the process that writes the log"));
+                }
+                reader.clone()
+            }
+        };
+        if plan.cut.age.is_some() && reader.parameters().format_version == 1 {
+            return Err(Error::plan("cut.age", "a log of format 1 keeps no times"));
+        }
+        let consumer = open_consumer(&reader, &plan.consumer, Role::Sealer)?;
+        let chain = ManifestChain::of(store);
+        Ok(Sealer {
+            plan,
+            source,
+            began: reader.moment(),
+            reader,
+            consumer,
+            chain,
+            clock: clock.clone(),
+            field_ids: None,
+            scout: None,
+            origin: Origin::default(),
+            resume: None,
+            caught_up: None,
+            checks_store: true,
+            questions_first: false,
+            end: None,
+            rejected: None,
+        })
+    }
+
+    /// Skips the check of the store before the first chunk. For a store that was checked before.
+    #[must_use]
+    pub fn trusting_store(mut self) -> Sealer {
+        self.checks_store = false;
+        self
+    }
+
+    /// Examines the first chunk of a dataset before it is sealed, because a sealed chunk stays. If most of
+    /// its records would be rejected, or if all times of a column lie in 1970, the step fails with
+    /// [`Error::Plan`] and the key [`FIRST_CHUNK`].
+    #[must_use]
+    pub fn questioning_first_chunk(mut self) -> Sealer {
+        self.questions_first = true;
+        self
+    }
+
+    /// Takes the log as complete with its current last record: seals the last block too, and does not wait
+    /// for a full chunk. With the finality `mark`, records after the mark still wait.
+    #[must_use]
+    pub fn to_end(mut self) -> Sealer {
+        self.end = self.reader.last();
+        self
+    }
+
+    /// Returns the records that the last sealed chunk rejected. They are in its `_rejected.parquet`.
+    pub fn rejected(&self) -> Option<&Misfits> {
+        self.rejected.as_ref()
+    }
+
+    /// Returns the unsealed records that name no block. If no record names one, nothing is ever sealed.
+    pub fn unplaced(&self) -> Option<&Misfits> {
+        self.scout.as_ref()?.unplaced.as_ref()
+    }
+
+    /// Returns the sealed chunks, as far as this sealer has read them.
+    pub fn chain(&self) -> &ManifestChain {
+        &self.chain
+    }
+
+    /// Seals the next chunk, if there is one.
+    ///
+    /// # Errors
+    /// [`Error::Halted`] when a person has to decide; [`Error::StoreRefused`] before the first chunk; errors
+    /// of the store and the log. After any error the step can be repeated.
+    pub fn step(&mut self) -> Result<Step, Error> {
+        for _ in 1..ROLLBACKS_MAX {
+            match self.try_step() {
+                // Whatever was read may belong to two histories, so the error says nothing about the log.
+                Err(Error::Halted(_) | Error::Log(_)) if self.was_rolled_back() => self.scout = None,
+                step => return step,
+            }
+        }
+        self.try_step()
+    }
+
+    /// Returns whether a step may have something to do. This asks only the log, and not the store, so it can be
+    /// called after every append.
+    pub fn is_due(&mut self) -> bool {
+        let known = self.scout.take().filter(|scout| scout.can_continue(scout.first, &self.reader));
+        let Some(mut scout) = known.filter(|_| !self.was_rolled_back()) else { return true };
+        let found = self.mark().and_then(|mark| scout.find_end(&self.plan, &self.reader, mark, &self.clock));
+        // The step finds an error again, and reports it.
+        self.scout = found.is_ok().then_some(scout);
+        !matches!(found, Ok(None))
+    }
+
+    fn mark(&self) -> Result<Option<TransId>, Error> {
+        Ok(match (&self.source, self.plan.finality) {
+            (Source::Writer(log), Finality::Mark) => log.finalized()?,
+            _ => None,
+        })
+    }
+
+    fn was_rolled_back(&self) -> bool {
+        let any = TransId::new(u64::MAX).unwrap_or(TransId::FIRST);
+        matches!(self.reader.expect_kept(any, self.began), Err(rtrans::Error::RolledBack { .. }))
+    }
+
+    fn try_step(&mut self) -> Result<Step, Error> {
+        self.catch_up()?;
+        // Another machine has sealed more than this log contains.
+        let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
+        let mut field_ids = self.field_ids.clone().unwrap_or_default();
+        let base = Base::of(&self.chain, resume);
+        let first = base.next();
+        let mark = self.mark()?;
+        self.reader.refresh()?;
+        // A writer finalizes records before it makes their chunk, so each of them has to be checked first.
+        let is_reader = matches!(self.source, Source::Reader(_));
+        let new = || {
+            let mut scout = Scout::new(&self.plan, &base);
+            (scout.end, scout.may_stride) = (self.end, is_reader);
+            scout
+        };
+        let known = self.scout.take().filter(|scout| scout.can_continue(first, &self.reader));
+        let mut scout = known.unwrap_or_else(new);
+        let found = scout.find_end(&self.plan, &self.reader, mark, &self.clock)?;
+        let Some(last) = found else {
+            let records = scout.whole.records;
+            self.scout = Some(scout);
+            return Ok(Step::Waiting { records });
+        };
+        let mut questioned = None;
+        if self.chain.last().is_none() {
+            if self.questions_first {
+                let mut foreseen = field_ids.clone();
+                foreseen.foresee(&self.chain, &self.plan)?;
+                // Nothing is written yet.
+                let made = make(&self.plan, &foreseen, &self.reader, &base, last)?;
+                if let Some(doubt) = made.trial.doubt() {
+                    return Err(Error::plan(FIRST_CHUNK, doubt));
+                }
+                questioned = Some((foreseen.tables, made));
+            }
+            if self.checks_store {
+                self.chain.store().check()?;
+                self.checks_store = false;
+            }
+        }
+        if let Source::Writer(log) = &self.source
+            && log.parameters().format_version > 1
+        {
+            // From now on these records cannot be rolled back, so the log cannot come to differ from the
+            // chunk.
+            log.finalize(last)?;
+        }
+        field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
+        let made = match questioned {
+            // A writer's records could change until they were final. Only a reader can use the examined chunk.
+            Some((tables, made)) if is_reader && tables == field_ids.tables => made,
+            _ => make(&self.plan, &field_ids, &self.reader, &base, last)?,
+        };
+        self.field_ids = Some(field_ids);
+        self.publish(made, resume)
+    }
+
+    /// Seals chunks until the next one would have to wait for records, and returns their manifests.
+    ///
+    /// # Errors
+    /// Those of [`Sealer::step`].
+    pub fn seal_all(&mut self) -> Result<Vec<Manifest>, Error> {
+        let mut sealed = Vec::new();
+        loop {
+            match self.step()? {
+                Step::Sealed(manifest) => sealed.push(*manifest),
+                Step::Overtaken => {}
+                Step::Waiting { .. } => return Ok(sealed),
+            }
+        }
+    }
+
+    /// Waits until another step may find more to seal: until a new record arrives, or one second at most.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    pub fn wait(&self) -> Result<(), Error> {
+        let next = self.reader.next_id();
+        let age = self.scout.as_ref().and_then(|scout| self.plan.cut.due_in(&scout.whole, self.clock.wall()));
+        let timeout = age.unwrap_or(WAIT_MAX).clamp(Duration::from_millis(1), WAIT_MAX);
+        match self.reader.follow(next).next_within(timeout) {
+            // The next step reports these, with their consequence for sealing.
+            Ok(_) | Err(rtrans::Error::RolledBack { .. } | rtrans::Error::Trimmed { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Seals chunks until `is_over` returns a value, `report` fails, or a person has to decide.
+    ///
+    /// `report` gets the result of every step, transient errors included. After such an error the step is
+    /// repeated, and also when another machine has sealed a reorganisation that this log does not contain
+    /// yet. `is_over` is called after every step, and a wait between two steps takes one second at most.
+    ///
+    /// # Errors
+    /// Those of [`Sealer::step`] that are not transient, and those of `report`.
+    pub fn keep_sealing<T, E: From<Error>>(
+        &mut self,
+        mut report: impl FnMut(&Sealer, &Result<Step, Error>) -> Result<(), E>,
+        mut is_over: impl FnMut() -> Option<T>,
+    ) -> Result<T, E> {
+        loop {
+            let step = match self.step() {
+                Err(error) if !self.may_pass(&error) => return Err(error.into()),
+                step => step,
+            };
+            report(self, &step)?;
+            if !matches!(step, Ok(Step::Sealed(_) | Step::Overtaken)) {
+                self.wait()?;
+            }
+            if let Some(end) = is_over() {
+                return Ok(end);
+            }
+        }
+    }
+
+    /// Returns true if a step that has failed with this error may succeed later, without any change by a person.
+    pub fn may_pass(&self, error: &Error) -> bool {
+        error.is_transient() || self.is_on_fork(error)
+    }
+
+    /// Returns true if the log's next block does not follow the last sealed block, and the log does not
+    /// contain the last sealed record.
+    fn is_on_fork(&self, error: &Error) -> bool {
+        let Error::Halted(Halt::ParentDiffers { expected, .. }) = error else { return false };
+        let sealed = self.chain.head().and_then(|head| head.last_hash.as_ref());
+        self.resume.is_some_and(|resume| resume.is_by_block) && sealed == Some(expected)
+    }
+
+    /// Reads the newest manifests, and moves the position in the log to their end.
+    fn catch_up(&mut self) -> Result<(), Error> {
+        self.chain.refresh()?;
+        self.reader.refresh()?;
+        self.began = self.reader.moment();
+        if self.field_ids.is_none() {
+            let field_ids = FieldIds::checked(&self.chain)?;
+            // Refuses an unsuitable plan now, and not only when a chunk is full.
+            field_ids.clone().foresee(&self.chain, &self.plan)?;
+            self.field_ids = Some(field_ids);
+        }
+        self.find_resume_point()
+    }
+
+    /// Finds where the log continues after the chain, and commits that position in the log if it changed.
+    fn find_resume_point(&mut self) -> Result<(), Error> {
+        // A rollback sets the position back, which an open consumer only learns when it reads.
+        let position = self.reader.consumer_status(&self.plan.consumer)?.and_then(|status| status.position);
+        if position < self.consumer.position() {
+            self.consumer.reset(position)?;
+        }
+        self.resume =
+            check_compatibility(&self.plan, &mut self.chain, &mut self.origin, &self.reader, position)?;
+        if self.caught_up != self.resume {
+            self.scout = None;
+            // An empty store sets no position, even if the log begins late.
+            self.advance(self.chain.head().and(self.resume).and_then(|resume| resume.in_log.previous()))?;
+            self.caught_up = self.resume;
+        }
+        Ok(())
+    }
+
+    /// Commits the position in the log, and trims the sealed records if the plan says so.
+    fn advance(&mut self, sealed: Option<TransId>) -> Result<(), Error> {
+        let Some(last) = sealed else { return Ok(()) };
+        let before = self.consumer.position();
+        // After a rollback the id belongs to a record that is not sealed, and no trim may pass it.
+        self.reader.expect_kept(last, self.began)?;
+        if before < Some(last) {
+            self.consumer.commit(last)?;
+            if let Err(rtrans::Error::RolledBack { after }) = self.reader.expect_kept(last, self.began) {
+                self.consumer.reset(before.min(after))?;
+                return Err(rtrans::Error::RolledBack { after }.into());
+            }
+        }
+        if let (Source::Writer(log), Retain::Unsealed) = (&self.source, self.plan.retain) {
+            let others = log.consumers()?.into_iter().filter(|consumer| consumer.name != self.plan.consumer);
+            let slowest = others.map(|consumer| TransId::after(consumer.position)).min();
+            let first = slowest.map_or(last.next(), |slowest| slowest.min(last.next()));
+            log.trim_before(first)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the files, reads them back, and writes the manifest: the commit point.
+    fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
+        let Made { mut manifest, last, files, trial, .. } = made;
+        let store = self.chain.store().clone();
+        reserve_directory(&store, &self.plan, &mut manifest)?;
+        for (name, bytes) in files {
+            store.place().put(&manifest.object_name(&name), bytes)?;
+        }
+        store.verify(&manifest)?;
+        self.compare_made(&manifest, last, resume)?;
+        let origin = match self.plan.parent {
+            Some(_) => Origin::default(),
+            None => self.origin.note(&store, &manifest, &self.reader, last)?,
+        };
+        let outcome = self.chain.publish(&manifest);
+        self.scout = None;
+        let is_ours = outcome?;
+        self.rejected = trial.misfits.filter(|_| is_ours);
+        if !is_ours {
+            // If the log does not match that chunk, the next step reports it.
+            let _reported_later = self.find_resume_point();
+            return Ok(Step::Overtaken);
+        }
+        // A note that cannot be removed does no harm.
+        let _left = std::mem::replace(&mut self.origin, origin).forget(&store);
+        self.advance(Some(last.id))?;
+        Ok(Step::Sealed(Box::new(manifest)))
+    }
+
+    /// Checks, just before the commit point, that the log still contains the records of the chunk.
+    fn compare_made(&self, manifest: &Manifest, last: Place, resume: ResumePoint) -> Result<(), Error> {
+        self.reader.expect_kept(last.id, self.began)?;
+        let (id, likeness) = (last.id, self.reader.look(last)?);
+        let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
+        match self.reader.read(id)?.map(digest) {
+            Some(digest) if likeness == Likeness::Same && digest == manifest.last_record => Ok(()),
+            _ => Err(Halt::LogDiffers { sealed: id, last: self.reader.last() }.into()),
+        }
+    }
+}

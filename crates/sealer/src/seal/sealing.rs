@@ -1,0 +1,335 @@
+//! Makes one chunk in memory: its files from the records of a log, and its manifest from the files.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::sync_channel;
+use std::{panic, thread};
+
+use bytes::Bytes;
+use chunk_store::{
+    ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Store, record_digest,
+};
+use rtrans::{Place, Reader, RecordRef, TransId};
+use sha2::{Digest, Sha256};
+
+use crate::files::field_ids::FieldIds;
+use crate::files::parquet_file::Encoder;
+use crate::plan::{Layout, Numbering, Plan};
+use crate::rows::tables::{Filled, Row, Tables};
+use crate::rows::trial::{Times, Trial};
+use crate::rows::walk::{Walk, document, document_to_walk, keys, keys_to_walk};
+use crate::seal::resume_point::ResumePoint;
+use crate::values::column::TypeSet;
+
+/// The largest size of a claim, in bytes.
+const CLAIM_BYTES_MAX: u64 = 1024;
+
+/// The number of chunks in one directory of SQD's layout.
+const CHUNKS_PER_TOP: usize = 1000;
+
+/// How many batches may wait for the encoder: two, so that a short delay on one side does not stop the other.
+const BATCHES_AHEAD: usize = 2;
+
+/// A chunk whose files are made, but not written.
+#[derive(Clone, Debug)]
+pub(crate) struct Made {
+    pub(crate) manifest: Manifest,
+    /// Where its last record was in the log when the chunk was made.
+    pub(crate) last: Place,
+    /// In the order in which they have to be written.
+    pub(crate) files: Files,
+    /// How the plan treated its records.
+    pub(crate) trial: Trial,
+    /// The walk after its last record.
+    pub(crate) walk: Walk,
+}
+
+/// The state that the next chunk builds on.
+#[derive(Clone, Debug)]
+pub(crate) struct Base<'a> {
+    pub(crate) head: Option<&'a Manifest>,
+    /// The last manifest of the chain, which may be a compaction.
+    pub(crate) last: Option<&'a Manifest>,
+    /// In SQD's layout: the first block of the directory for the next chunk. `None` if the chunk begins a new
+    /// directory.
+    pub(crate) top: Option<u64>,
+    /// Where the log continues.
+    pub(crate) resume: ResumePoint,
+}
+
+impl Base<'_> {
+    /// Returns the state after all sealed chunks.
+    pub(crate) fn of(chain: &ManifestChain, resume: ResumePoint) -> Base<'_> {
+        let in_top = chain.sealed_len() % CHUNKS_PER_TOP;
+        let top = chain.sealed(chain.sealed_len() - in_top).map(|chunk| chunk.first_block);
+        Base { head: chain.head(), last: chain.last(), top, resume }
+    }
+
+    /// Returns the next record of the log.
+    pub(crate) fn next(&self) -> TransId {
+        self.resume.in_log
+    }
+
+    /// Returns a walk that continues after the last sealed block.
+    pub(crate) fn walk(&self, plan: &Plan) -> Walk {
+        let least = self.head.map_or(plan.first_block, |head| head.last_block.saturating_add(1));
+        Walk::new(least, self.head.and_then(|head| head.last_hash.clone())).shifted(self.resume.shift())
+    }
+
+    /// Returns the same for the records up to `last`. Those before the first one that names a block belong to
+    /// that block.
+    pub(crate) fn walk_to(&self, plan: &Plan, log: &Reader, last: TransId) -> Result<Walk, Error> {
+        let (mut walk, first, keys) = (self.walk(plan), self.next(), keys_to_walk(plan));
+        if plan.numbering == Numbering::OnePerBlock {
+            return Ok(walk);
+        }
+        for batch in log.batches(first..=last) {
+            for record in batch.map_err(|error| trimmed(first, error))?.records() {
+                let document = document_to_walk(plan, &keys, record.type_no.0, record.bytes);
+                if let Some(block) = walk.names(plan, &document) {
+                    walk.reach(block);
+                    return Ok(walk);
+                }
+            }
+        }
+        Ok(walk)
+    }
+}
+
+/// Makes the chunk with all records up to `last`. One thread fills the tables, and another one encodes them.
+///
+/// # Errors
+/// [`Error::Halted`] when the records do not fit the sealed chunks; [`Error::Log`] when a record cannot be
+/// read.
+pub(crate) fn make(
+    plan: &Plan,
+    field_ids: &FieldIds,
+    log: &Reader,
+    base: &Base<'_>,
+    last: TransId,
+) -> Result<Made, Error> {
+    make_from(plan, field_ids, log, (base, base.walk_to(plan, log, last)?), last)
+}
+
+/// Like [`make`], for records that continue a walk.
+pub(crate) fn make_from(
+    plan: &Plan,
+    field_ids: &FieldIds,
+    log: &Reader,
+    (base, mut walk): (&Base<'_>, Walk),
+    last: TransId,
+) -> Result<Made, Error> {
+    let place = log.place(last);
+    let (sender, receiver) = sync_channel::<Filled>(BATCHES_AHEAD);
+    let encode = move || {
+        let mut encoding = Encoding::default();
+        for rows in receiver {
+            encoding.add(&rows, field_ids)?;
+        }
+        encoding.finish()
+    };
+    let (filled, encoded) = thread::scope(|scope| {
+        let thread = thread::Builder::new().name("sealer-encode".to_owned()).spawn_scoped(scope, encode);
+        let what = |error| format!("starting a thread: {error}");
+        let thread = thread.map_err(|error| Error::Store { what: what(error), is_transient: true })?;
+        // An encoder that has failed takes no more rows. Its error is returned below.
+        let hand_over = &mut |rows| drop(sender.send(rows));
+        let filled = fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over);
+        drop(sender);
+        Ok::<_, Error>((filled, thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))))
+    })?;
+    let ((mut manifest, trial), (files, entries)) = (filled?, encoded?);
+    manifest.files = entries;
+    assert_has_all_records(&manifest);
+    let top_block = base.top.unwrap_or(manifest.first_block);
+    set_id_and_path(plan, &mut manifest, top_block)?;
+    Ok(Made { manifest, last: place, files, trial, walk })
+}
+
+/// Fills the tables with all records up to `last`, and hands rows over as soon as there are many. Returns the
+/// manifest of the chunk, as far as it follows from the records: without files, id and path.
+pub(crate) fn fill(
+    plan: &Plan,
+    types: TypeSet,
+    log: &Reader,
+    (base, walk): (&Base<'_>, &mut Walk),
+    last: TransId,
+    hand_over: &mut dyn FnMut(Filled),
+) -> Result<(Manifest, Trial), Error> {
+    let first = base.next();
+    let keys = keys(plan);
+    let mut tables = Tables::new(plan, types, &keys);
+    let mut times = Times::default();
+    let mut hand_over = |filled: Filled| {
+        times.add(&filled);
+        hand_over(filled);
+    };
+    let mut blocks: Option<(u64, u64)> = None;
+    let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
+    for batch in log.batches(first..=last) {
+        for record in batch.map_err(|error| trimmed(first, error))?.records() {
+            // The manifest names only the first and the last record, and the log is trimmed by it.
+            assert_eq!(record.id, next, "the records of a chunk have ids without holes");
+            next = next.next();
+            let document = document(plan, &keys, record.type_no.0, record.bytes);
+            let placed = walk.step(plan, record.id, record.type_no.0, &document)?;
+            let (first_block, before) = blocks.unwrap_or((placed.block, placed.block));
+            if placed.block.saturating_sub(before) > 1 {
+                gaps.push([before.saturating_add(1), placed.block.saturating_sub(1)]);
+            }
+            blocks = Some((first_block, placed.block));
+            let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
+            tables.push(Row { placed: &placed, record: stored, document: &document });
+            tables.take_many(&mut hand_over)?;
+            if record.id == last {
+                last_record = Some(record_digest(stored.id, stored.type_no, stored.bytes));
+            }
+        }
+    }
+    let misfits = tables.misfits.take();
+    tables.finish()?.into_iter().for_each(&mut hand_over);
+    let Some(((first_block, last_block), last_record)) = blocks.zip(last_record) else {
+        return Err(Halt::LogDiffers { sealed: last, last: log.last() }.into());
+    };
+    let records = last.next().get() - first.get();
+    let manifest = Manifest {
+        chunk: String::new(),
+        dataset: plan.dataset.clone(),
+        files: BTreeMap::new(),
+        first_block,
+        first_transid: base.resume.to_store(first).get(),
+        gaps,
+        last_block,
+        last_hash: walk.last_hash.clone(),
+        last_record,
+        last_transid: base.resume.to_store(last).get(),
+        path: String::new(),
+        previous: base.last.map(Manifest::digest),
+        replaces: Vec::new(),
+        sequence: base.last.map_or(1, |last| last.sequence.saturating_add(1)),
+        version: 1,
+    };
+    Ok((manifest, Trial { records, misfits, early: times.early() }))
+}
+
+/// The files of one chunk while they are encoded.
+#[derive(Default)]
+pub(crate) struct Encoding {
+    files: BTreeMap<String, (FileKind, Encoder)>,
+}
+
+/// The names and bytes of files, in the order in which they are written.
+pub(crate) type Files = Vec<(String, Bytes)>;
+
+impl Encoding {
+    /// Adds rows to their file, whose columns get their numbers from `field_ids`.
+    pub(crate) fn add(&mut self, rows: &Filled, field_ids: &FieldIds) -> Result<(), Error> {
+        let (_, encoder) = self.files.entry(rows.file.clone()).or_insert_with(|| {
+            let schema = field_ids.number(&rows.file, rows.batch.schema_ref());
+            (rows.kind, Encoder::new(&rows.file, schema))
+        });
+        encoder.add(&rows.batch)
+    }
+
+    /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because in
+    /// SQD's layout it shows that the chunk is complete.
+    pub(crate) fn finish(self) -> Result<(Files, BTreeMap<String, FileEntry>), Error> {
+        let (mut files, mut entries) = (Vec::new(), BTreeMap::new());
+        for (name, (kind, encoder)) in self.files {
+            let (bytes, rows) = encoder.finish()?;
+            let entry = FileEntry {
+                blake3: hex::encode(blake3::hash(&bytes).as_bytes()),
+                bytes: bytes.len() as u64,
+                kind,
+                rows,
+                sha256: hex::encode(Sha256::digest(&bytes)),
+            };
+            entries.insert(name.clone(), entry);
+            files.push((name, bytes));
+        }
+        files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));
+        Ok((files, entries))
+    }
+}
+
+/// Checks that a file with every record has a row for each id of its chunk.
+pub(crate) fn assert_has_all_records(manifest: &Manifest) {
+    if let Some((name, raw)) = manifest.raw_file() {
+        let ids = manifest.last_transid - manifest.first_transid + 1;
+        assert_eq!(raw.rows, ids, "{name} has one row for each id of its chunk");
+    }
+}
+
+/// Sets the id and the directory of a chunk.
+pub(crate) fn set_id_and_path(plan: &Plan, manifest: &mut Manifest, top_block: u64) -> Result<(), Error> {
+    let id = manifest.computed_id().ok_or_else(|| Error::damaged("manifest", "a digest is none"))?;
+    manifest.chunk = id.to_hex();
+    let blocks = (manifest.first_block, manifest.last_block);
+    manifest.path = chunk_path(plan, id, blocks, top_block, manifest.last_hash.as_deref());
+    Ok(())
+}
+
+/// Reserves the directory of a chunk. In SQD's layout it is named after the blocks, so two machines can need
+/// the same name for chunks with different bytes. The second machine then takes another name.
+pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manifest) -> Result<(), Error> {
+    if plan.layout != Layout::Sqd {
+        return Ok(());
+    }
+    let claim = format!("claims/{}", manifest.path);
+    let id = Bytes::from(manifest.chunk.clone());
+    let is_taken = store.place().put_new(&claim, id.clone())? == Created::Before
+        && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|taken| taken != id);
+    if let Some((blocks, _)) = manifest.path.rsplit_once('-').filter(|_| is_taken) {
+        let own = manifest.chunk.get(..8).unwrap_or(&manifest.chunk);
+        manifest.path = format!("{blocks}-{own}");
+    }
+    Ok(())
+}
+
+/// Turns the error for a trimmed record into a [`Halt`], because the record should have been sealed next.
+pub(crate) fn trimmed(next: TransId, error: rtrans::Error) -> Error {
+    match error {
+        rtrans::Error::Trimmed { first } => Halt::TrimmedUnsealed { next, first }.into(),
+        other => other.into(),
+    }
+}
+
+/// Returns the directory of a chunk, named after its content or as in SQD's archives.
+///
+/// `top_block` is the first block of the directory's first chunk, in SQD's layout.
+fn chunk_path(
+    plan: &Plan,
+    id: ChunkId,
+    (first, last): (u64, u64),
+    top_block: u64,
+    last_hash: Option<&str>,
+) -> String {
+    match plan.layout {
+        Layout::Loghold => format!("chunks/{first}-{last}-{}", id.short()),
+        Layout::Sqd => {
+            let id = id.to_hex();
+            let hash = last_hash
+                .filter(|hash| hash.len() >= 8 && hash.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+            let hash = hash.unwrap_or(&id);
+            let short = hash.get(hash.len().saturating_sub(8)..).unwrap_or(hash);
+            format!("{top_block:010}/{first:010}-{last:010}-{short}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_lie_where_their_layout_says() {
+        let id = ChunkId([0xab; 32]);
+        let text = "dataset='a'\nstore='file:///a'\nnumbering='one-per-block'\nfinality={lag=0}\n";
+        let table = "[[table]]\nfile='blocks.parquet'\ncolumns='raw'\n";
+        let own = Plan::parse(&format!("{text}{table}")).unwrap();
+        assert_eq!(chunk_path(&own, id, (1, 20), 0, None), "chunks/1-20-abababababababab");
+        let sqd = Plan::parse(&format!("{text}layout='sqd'\n{table}")).unwrap();
+        let hash = Some("0x1234567890abcdef");
+        assert_eq!(chunk_path(&sqd, id, (1, 20), 0, hash), "0000000000/0000000001-0000000020-90abcdef");
+        assert_eq!(chunk_path(&sqd, id, (1, 20), 1, None), "0000000001/0000000001-0000000020-abababab");
+    }
+}

@@ -1,0 +1,118 @@
+//! `why`: reports what a sealer would do next and what stops it. It only reads, so a sealer may run at the
+//! same time.
+
+use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
+use host::Clock;
+use rtrans::{Reader, TransId};
+
+use crate::files::field_ids::FieldIds;
+use crate::plan::{Pending, Plan};
+use crate::rows::trial::{Misfits, Trial};
+use crate::seal::resume_point::{ResumePoint, check_compatibility};
+use crate::seal::scout::Scout;
+use crate::seal::sealing::{Base, fill};
+
+/// What a sealer would do next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SealState {
+    /// Seal a chunk up to this record.
+    Ready {
+        /// The last record of the chunk.
+        last: TransId,
+    },
+    /// Wait: there are not enough final records for a chunk.
+    Waiting,
+    /// Stop: a person has to decide.
+    Halted(Halt),
+}
+
+/// How far a log is sealed, and what prevents the next chunk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Why {
+    /// The last sealed chunk.
+    pub sealed: Option<Manifest>,
+    /// The last record of the log.
+    pub last: Option<TransId>,
+    /// How many records follow that chunk in the log, final or not.
+    pub unsealed: u64,
+    /// The final ones of these records, up to the end of the next chunk. Always empty for a plan with the
+    /// finality `mark`, because only the process that writes the log knows the mark.
+    pub pending: Pending,
+    /// What a sealer would do next.
+    pub state: SealState,
+}
+
+/// Returns the unsealed records that name no block, as far as a sealer looks ahead. If no record names one,
+/// the plan expects a field that the records do not have, and nothing is ever sealed.
+///
+/// # Errors
+/// Those of [`why`].
+pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<Option<Misfits>, Error> {
+    let Some(resume) = ResumePoint::by_last_record(plan, sealed, log)? else { return Ok(None) };
+    let mut scout = Scout::new(plan, &Base { head: sealed, last: None, top: None, resume });
+    scout.find_end(plan, log, None, &Clock::system())?;
+    Ok(scout.unplaced)
+}
+
+/// Reports how far a log is sealed, and what prevents the next chunk.
+///
+/// # Errors
+/// [`Error::Plan`] when the store belongs to another dataset; [`Error::Store`], [`Error::Log`],
+/// [`Error::Damaged`]. Whatever stops a sealer is part of the result, and not an error.
+pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Why, Error> {
+    // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+    let position = log.consumer_status(&plan.consumer)?.and_then(|consumer| consumer.position);
+    let (mut chain, mut origin) = (ManifestChain::of(store), Origin::default());
+    chain.refresh()?;
+    let checked = check_compatibility(plan, &mut chain, &mut origin, log, position);
+    let resume = checked.clone().ok().flatten();
+    let first_unsealed = match &checked {
+        Ok(resume) => resume.map(|resume| resume.in_log),
+        Err(Error::Halted(Halt::StoreBehind { sealed, .. })) => {
+            Some(log.first_id().max(TransId::after(*sealed)))
+        }
+        Err(_) => origin.first_unsealed(log),
+    };
+    let mut scout = resume.map(|resume| Scout::new(plan, &Base::of(&chain, resume)));
+    let found =
+        checked.and_then(|_| scout.as_mut().map_or(Ok(None), |scout| scout.find_end(plan, log, None, clock)));
+    let state = match found {
+        Ok(Some(last)) => SealState::Ready { last },
+        Ok(None) => SealState::Waiting,
+        Err(Error::Halted(halt)) => SealState::Halted(halt),
+        Err(error) => return Err(error),
+    };
+    Ok(Why {
+        sealed: chain.head().cloned(),
+        last: log.last(),
+        unsealed: first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get())),
+        pending: scout.map_or_else(Pending::default, |scout| scout.whole),
+        state,
+    })
+}
+
+/// Enough records to show what is wrong with a plan, and few enough to be tried every second.
+const TRIED_MAX: u64 = 10_000;
+
+/// Returns what sealing would do with the next unsealed records: 10,000 at most, and none beyond the next
+/// chunk. Writes nothing. `None` if no record waits.
+///
+/// # Errors
+/// Those of [`why`]; [`Error::Halted`] where sealing would stop.
+pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Trial>, Error> {
+    let mut chain = ManifestChain::of(store);
+    chain.refresh()?;
+    let last = match why.state {
+        SealState::Ready { last } => Some(last),
+        _ => log.last(),
+    };
+    let resume = ResumePoint::to_read(plan, &mut chain, &mut Origin::default(), log)?;
+    let Some((resume, last)) = resume.zip(last).filter(|(resume, last)| *last >= resume.in_log) else {
+        return Ok(None);
+    };
+    let most = TransId::new(resume.in_log.get().saturating_add(TRIED_MAX - 1)).unwrap_or(last);
+    let (types, base) = (FieldIds::of(&chain)?.types, Base::of(&chain, resume));
+    let last = last.min(most);
+    fill(plan, types, log, (&base, &mut base.walk_to(plan, log, last)?), last, &mut drop)
+        .map(|(_, trial)| Some(trial))
+}

@@ -1,0 +1,400 @@
+//! `Column`: a column of a typed table, and the names of its types.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use arrow_schema::{DataType, Field, TimeUnit};
+use chrono::FixedOffset;
+
+use crate::values::json::Json;
+use crate::values::json_path::JsonPath;
+use crate::values::value::{Cell, Spelling, fill, shown, units};
+
+/// A column of a typed table. [`Plan::parse`](crate::Plan::parse) and [`Column::new`] create it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    /// Its name in the table.
+    pub name: String,
+    /// Its type. For decimals, dates and lists it is `Utf8`, and only [`Column::type_name`] has the type.
+    pub kind: ColumnKind,
+    /// The place of its value in the payload.
+    pub from: JsonPath,
+    /// Whether a record without this value fits. Stores that the first releases created can be stricter.
+    pub is_optional: bool,
+    pub(crate) of: Type,
+    /// What the plan says about that. `None` means "required" in stores of the first releases, and "optional"
+    /// in others.
+    pub(crate) required: Option<bool>,
+    pub(crate) encoding: Encoding,
+    pub(crate) zone: Option<FixedOffset>,
+}
+
+/// The types of columns, by the name that a plan gives them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnKind {
+    /// `bool`: also accepts 0 and 1, and texts such as `true`.
+    Bool,
+    /// `i64`: a whole number, also one that is written as `1.0` or as text.
+    I64,
+    /// `u64`: like `i64`, but not negative.
+    U64,
+    /// `f64`: the nearest value to a number, which may be written as text.
+    F64,
+    /// `utf8`: a text. A number is kept as it is written.
+    Utf8,
+    /// `json`: any value, as JSON text with its numbers as they are written.
+    Json,
+    /// `binary`: bytes, written as a text of hexadecimal digits, with or without `0x`, or as base64.
+    Binary,
+    /// `timestamp_s`, `timestamp_ms`, `timestamp_us`, `timestamp_ns`: the number of these units since 1970 in
+    /// UTC, or a time as text.
+    Timestamp(TimeUnit),
+}
+
+/// The types that a store's tables use. A store never changes its set, because engines cannot open a table
+/// whose files use different ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TypeSet {
+    /// The types of the first releases: unsigned numbers, times in several units, and columns that are
+    /// required unless the plan makes them optional.
+    First,
+    /// Types that every reader supports: signed numbers, times in microseconds, and columns that may be null
+    /// unless the plan requires them.
+    #[default]
+    Common,
+}
+
+/// How a text encodes bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    #[default]
+    Hex,
+    Base64,
+}
+
+/// All types of columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Type {
+    Simple(ColumnKind),
+    Decimal(Decimal),
+    Date,
+    List(Box<Type>),
+}
+
+/// The names of the simple types, in the order in which messages list them.
+const NAMES: [(&str, ColumnKind); 11] = [
+    ("bool", ColumnKind::Bool),
+    ("i64", ColumnKind::I64),
+    ("u64", ColumnKind::U64),
+    ("f64", ColumnKind::F64),
+    ("utf8", ColumnKind::Utf8),
+    ("json", ColumnKind::Json),
+    ("binary", ColumnKind::Binary),
+    ("timestamp_s", ColumnKind::Timestamp(TimeUnit::Second)),
+    ("timestamp_ms", ColumnKind::Timestamp(TimeUnit::Millisecond)),
+    ("timestamp_us", ColumnKind::Timestamp(TimeUnit::Microsecond)),
+    ("timestamp_ns", ColumnKind::Timestamp(TimeUnit::Nanosecond)),
+];
+
+impl ColumnKind {
+    /// Returns the type with this name.
+    pub fn of_name(name: &str) -> Option<ColumnKind> {
+        NAMES.iter().find(|(known, _)| *known == name).map(|(_, kind)| *kind)
+    }
+
+    /// Returns all names, separated by commas.
+    pub fn names() -> String {
+        NAMES.map(|(name, _)| name).join(", ")
+    }
+
+    fn name(self) -> &'static str {
+        NAMES.iter().find(|(_, kind)| *kind == self).map_or("column", |(name, _)| *name)
+    }
+
+    fn data_type(self, types: TypeSet) -> DataType {
+        match (self, types) {
+            (ColumnKind::Bool, _) => DataType::Boolean,
+            (ColumnKind::I64, _) => DataType::Int64,
+            (ColumnKind::U64, TypeSet::First) => DataType::UInt64,
+            (ColumnKind::U64, TypeSet::Common) => Decimal::U64.data_type(),
+            (ColumnKind::F64, _) => DataType::Float64,
+            (ColumnKind::Utf8 | ColumnKind::Json, _) => DataType::Utf8,
+            (ColumnKind::Binary, _) => DataType::Binary,
+            (ColumnKind::Timestamp(_), TypeSet::Common) => timestamp(TimeUnit::Microsecond),
+            // Parquet has no unit for seconds, so they are kept as milliseconds.
+            (ColumnKind::Timestamp(TimeUnit::Second), _) => timestamp(TimeUnit::Millisecond),
+            (ColumnKind::Timestamp(unit), _) => timestamp(unit),
+        }
+    }
+}
+
+impl Type {
+    /// Returns the type with this name: one of [`ColumnKind::names`], `date`, `decimal(p, s)` or
+    /// `list(TYPE)`.
+    pub(crate) fn of_name(name: &str) -> Option<Type> {
+        let name = name.trim();
+        let items =
+            name.strip_prefix("list").and_then(|rest| rest.trim().strip_prefix('(')?.strip_suffix(')'));
+        if let Some(items) = items {
+            // Most engines have no type for lists of lists. `json` can hold them.
+            return Type::of_name(items)
+                .filter(|of| !matches!(of, Type::List(_)))
+                .map(|of| Type::List(Box::new(of)));
+        }
+        if name == "date" {
+            return Some(Type::Date);
+        }
+        let simple = ColumnKind::of_name(name).map(Type::Simple);
+        simple.or_else(|| Decimal::of_name(name).map(Type::Decimal))
+    }
+
+    pub(crate) fn names() -> String {
+        format!("{}, date, decimal(p, s) with p up to 38, list(TYPE)", ColumnKind::names())
+    }
+
+    /// Whether a value may be a text that encodes bytes.
+    pub(crate) fn has_bytes(&self) -> bool {
+        match self {
+            Type::Simple(kind) => *kind == ColumnKind::Binary,
+            Type::Decimal(_) => true,
+            Type::Date => false,
+            Type::List(items) => items.has_bytes(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Type::Simple(kind) => kind.name().to_owned(),
+            Type::Decimal(decimal) => decimal.to_string(),
+            Type::Date => "date".to_owned(),
+            Type::List(items) => format!("list({})", items.name()),
+        }
+    }
+
+    pub(crate) fn data_type(&self, types: TypeSet) -> DataType {
+        match self {
+            Type::Simple(kind) => kind.data_type(types),
+            Type::Decimal(decimal) => decimal.data_type(),
+            Type::Date => DataType::Date32,
+            // Parquet's specification gives the name of the items.
+            Type::List(items) => {
+                DataType::List(Arc::new(Field::new("element", items.data_type(types), true)))
+            }
+        }
+    }
+}
+
+pub(crate) fn timestamp(unit: TimeUnit) -> DataType {
+    DataType::Timestamp(unit, Some("UTC".into()))
+}
+
+impl Column {
+    /// Returns an optional column with the value at `from`. Its public fields can be changed afterwards. Only a
+    /// plan can have decimals, dates and lists.
+    ///
+    /// ```
+    /// use sealer::{Column, ColumnKind, JsonPath};
+    ///
+    /// let mut total = Column::new("total", ColumnKind::F64, JsonPath::new("order.total").unwrap());
+    /// total.is_optional = false;
+    /// assert_eq!(total.type_name(), "f64");
+    /// ```
+    pub fn new(name: impl Into<String>, kind: ColumnKind, from: JsonPath) -> Column {
+        Column::of_type(name.into(), Type::Simple(kind), from, Some(false))
+    }
+
+    pub(crate) fn of_type(name: String, of: Type, from: JsonPath, required: Option<bool>) -> Column {
+        let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
+        let is_optional = required != Some(true);
+        let (encoding, zone) = (Encoding::default(), None);
+        Column { name, kind, from, is_optional, of, required, encoding, zone }
+    }
+
+    /// Returns the precision and scale, if it is a `decimal(p, s)`.
+    pub fn decimal(&self) -> Option<Decimal> {
+        if let Type::Decimal(decimal) = *self.of() { Some(decimal) } else { None }
+    }
+
+    /// Returns its type by the name that plans use.
+    pub fn type_name(&self) -> String {
+        self.of().name()
+    }
+
+    /// Returns its type. A program may have changed the public field, which counts then.
+    pub(crate) fn of(&self) -> Cow<'_, Type> {
+        match self.of {
+            Type::Decimal(_) | Type::Date | Type::List(_) if self.kind == ColumnKind::Utf8 => {
+                Cow::Borrowed(&self.of)
+            }
+            _ => Cow::Owned(Type::Simple(self.kind)),
+        }
+    }
+
+    pub(crate) fn is_required(&self, types: TypeSet) -> bool {
+        !self.is_optional || (self.required.is_none() && types == TypeSet::First)
+    }
+
+    pub(crate) fn field(&self, types: TypeSet) -> Field {
+        Field::new(&self.name, self.of().data_type(types), !self.is_required(types))
+    }
+
+    /// Puts a record's value into an empty cell, or returns why it does not fit. For `key` see
+    /// [`JsonPath::find_at`].
+    pub(crate) fn fill<'a>(
+        &self,
+        cell: &mut Cell<'a>,
+        document: &'a Json<'_>,
+        key: Option<usize>,
+        types: TypeSet,
+    ) -> Result<(), String> {
+        let missing = || format!("{} is missing", self.from.as_str());
+        let Some(value) = self.from.find_at(document, key) else {
+            return if self.is_required(types) { Err(missing()) } else { Ok(()) };
+        };
+        let spelling = Spelling { types, encoding: self.encoding, zone: self.zone };
+        match fill(cell, &self.of(), value, spelling) {
+            Ok(()) if matches!(cell, Cell::Null) && self.is_required(types) => Err(missing()),
+            Ok(()) => Ok(()),
+            Err(advice) => {
+                let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), shown(value));
+                Err(if advice.is_empty() { reason } else { format!("{reason} ({advice})") })
+            }
+        }
+    }
+}
+
+/// Engines support no higher precision.
+const PRECISION_MAX: u8 = 38;
+
+/// The precision and scale of the type `decimal(p, s)`, for amounts such as wei that must be added up without
+/// loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decimal {
+    /// The highest number of digits: 1 to 38.
+    pub precision: u8,
+    /// The number of digits after the point.
+    pub scale: u8,
+}
+
+impl Decimal {
+    /// The type for unsigned 64-bit numbers. Readers of Iceberg know no other one.
+    pub(crate) const U64: Decimal = Decimal { precision: 20, scale: 0 };
+
+    /// Parses the name of a type: `decimal(38, 0)` or `decimal(38)`.
+    pub(crate) fn of_name(name: &str) -> Option<Decimal> {
+        let numbers =
+            name.trim().strip_prefix("decimal")?.trim_start().strip_prefix('(')?.strip_suffix(')')?;
+        let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
+        let decimal =
+            Decimal { precision: precision.trim().parse().ok()?, scale: scale.trim().parse().ok()? };
+        let is_good = (1..=PRECISION_MAX).contains(&decimal.precision) && decimal.scale <= decimal.precision;
+        is_good.then_some(decimal)
+    }
+
+    pub(crate) fn data_type(self) -> DataType {
+        DataType::Decimal128(self.precision, i8::try_from(self.scale).expect("it is 38 at most"))
+    }
+
+    /// Converts a number, or a text that contains one, which may be hexadecimal. `None` if it would lose
+    /// digits.
+    pub(crate) fn read(self, value: &Json<'_>) -> Option<i128> {
+        units(value, self.scale).and_then(|units| self.fits(units))
+    }
+
+    /// Converts a number of units in big-endian bytes, as Debezium and Avro write it.
+    pub(crate) fn of_bytes(self, bytes: &[u8]) -> Option<i128> {
+        let sign = if bytes.first()? & 0x80 == 0 { 0 } else { 0xff };
+        let mut wide = [sign; 16];
+        wide.get_mut(16_usize.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);
+        self.fits(i128::from_be_bytes(wide))
+    }
+
+    fn fits(self, units: i128) -> Option<i128> {
+        (units.unsigned_abs() < 10u128.pow(self.precision.into())).then_some(units)
+    }
+}
+
+impl fmt::Display for Decimal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "decimal({}, {})", self.precision, self.scale)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn each_type_has_a_name() {
+        for name in ["i64", "timestamp_ns", "date", "decimal(18, 8)", "list(binary)", "list(decimal(5, 0))"] {
+            assert_eq!(Type::of_name(name).unwrap().name(), name);
+        }
+        assert_eq!(Type::of_name("list( i64 )").unwrap().name(), "list(i64)");
+        for name in ["", "list", "list()", "list(list(i64))", "List(i64)", "dates"] {
+            assert_eq!(Type::of_name(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn null_fits_unless_the_column_is_required_or_the_store_began_before_that_word() {
+        let document = Json::parse(br#"{"a":null,"b":"","c":1}"#).unwrap();
+        let read = |from: &str, required, types| {
+            let of = Type::of_name("i64").unwrap();
+            let column = Column::of_type("a".to_owned(), of, JsonPath::new(from).unwrap(), required);
+            let mut cell = Cell::Null;
+            column.fill(&mut cell, &document, None, types).map(|()| cell)
+        };
+        for from in ["a", "b", "x"] {
+            assert_eq!(read(from, None, TypeSet::Common), Ok(Cell::Null));
+            assert_eq!(read(from, Some(false), TypeSet::First), Ok(Cell::Null));
+            assert_eq!(read(from, None, TypeSet::First), Err(format!("{from} is missing")));
+            assert_eq!(read(from, Some(true), TypeSet::Common), Err(format!("{from} is missing")));
+        }
+        assert_eq!(read("c", Some(true), TypeSet::Common), Ok(Cell::Whole(1)));
+    }
+
+    #[test]
+    fn it_is_named_as_in_sql() {
+        for (name, numbers) in [
+            ("decimal(38, 0)", Some((38, 0))),
+            ("decimal(18,8)", Some((18, 8))),
+            ("decimal( 5 )", Some((5, 0))),
+            ("decimal", None),
+            ("decimal()", None),
+            ("decimal(0, 0)", None),
+            ("decimal(39, 0)", None),
+            ("decimal(5, 6)", None),
+            ("decimal(5, -1)", None),
+            ("decimal(5, 1, 2)", None),
+        ] {
+            let found = Decimal::of_name(name).map(|decimal| (decimal.precision, decimal.scale));
+            assert_eq!(found, numbers, "{name}");
+        }
+    }
+
+    #[test]
+    fn numbers_keep_all_their_digits_or_do_not_fit() {
+        let (wei, price) = (Decimal { precision: 38, scale: 0 }, Decimal { precision: 10, scale: 8 });
+        for (decimal, json, units) in [
+            (wei, "58750003716598352816469", Some(58_750_003_716_598_352_816_469)),
+            (wei, "\"20000000000000000001\"", Some(20_000_000_000_000_000_001)),
+            (wei, "\"0x1158e460913d00001\"", Some(20_000_000_000_000_000_001)),
+            (wei, "-5e3", Some(-5_000)),
+            (wei, "0.5", None),
+            (wei, "\"99999999999999999999999999999999999999\"", Some(10i128.pow(38) - 1)),
+            (wei, "100000000000000000000000000000000000000", None),
+            (wei, "\"0xffffffffffffffffffffffffffffffffffffffff\"", None),
+            (wei, "\"0x-1\"", None),
+            (wei, "\"0x\"", None),
+            (wei, "true", None),
+            (price, "\"0.00001000\"", Some(1_000)),
+            (price, "99.99999999", Some(9_999_999_999)),
+            (price, "100", None),
+            (price, "0.000000001", None),
+        ] {
+            assert_eq!(decimal.read(&Json::parse(json.as_bytes()).unwrap()), units, "{decimal} of {json}");
+        }
+    }
+}

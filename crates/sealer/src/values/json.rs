@@ -1,0 +1,502 @@
+//! `Json`: a payload as JSON. It accepts the same documents as `serde_json`, but does not copy keys and
+//! texts, and keeps numbers as they are written.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::Error;
+
+use crate::values::json_path::{Keys, place_of};
+
+/// A JSON value. Texts without escapes are borrowed from the payload.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Json<'a> {
+    Null,
+    Bool(bool),
+    /// A whole number that fits into 64 bits, signed or unsigned.
+    Whole(i128),
+    /// Any other number, as it is written.
+    Decimal(&'a str),
+    Text(Cow<'a, str>),
+    List(Vec<Json<'a>>),
+    /// All entries as they are written. If a key occurs twice, the last one counts.
+    Map(Vec<(Cow<'a, str>, Json<'a>)>),
+    /// The values that an object has for these keys. A missing one is null.
+    Fields(&'a [String], Vec<Json<'a>>),
+}
+
+impl<'a> Json<'a> {
+    /// Parses a document. A byte-order mark at its beginning is ignored.
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Json<'a>, serde_json::Error> {
+        Json::parse_keys(bytes, &Keys::All)
+    }
+
+    /// Like `parse`, but keeps only these keys of an object. The whole document has to be valid all the same.
+    pub(crate) fn parse_keys(bytes: &'a [u8], keys: &'a Keys) -> Result<Json<'a>, serde_json::Error> {
+        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        let document = std::str::from_utf8(bytes).ok().and_then(|text| scan(text, keys));
+        document.ok_or_else(|| reason(bytes))
+    }
+
+    /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
+    pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
+        match self {
+            Json::Text(text) => Some(Cow::Borrowed(text)),
+            Json::Whole(_) | Json::Bool(_) => Some(self.to_string().into()),
+            _ => None,
+        }
+    }
+
+    /// Returns the text, if it is one.
+    pub(crate) fn text(&self) -> Option<&str> {
+        match self {
+            Json::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+/// Writes JSON without blanks, with each key once and in order, and with numbers as they were written.
+impl fmt::Display for Json<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Json::Null => f.write_str("null"),
+            Json::Bool(is_true) => is_true.fmt(f),
+            Json::Whole(number) => number.fmt(f),
+            Json::Decimal(text) => f.write_str(text),
+            Json::Text(text) => write_text(f, text),
+            Json::List(list) => {
+                f.write_str("[")?;
+                for (index, value) in list.iter().enumerate() {
+                    f.write_str(if index == 0 { "" } else { "," })?;
+                    value.fmt(f)?;
+                }
+                f.write_str("]")
+            }
+            // If a key occurs twice, the last one counts.
+            Json::Map(map) => write_object(f, map.iter().map(|(key, value)| (&**key, value)).collect()),
+            Json::Fields(keys, values) => {
+                write_object(f, keys.iter().map(String::as_str).zip(values).collect())
+            }
+        }
+    }
+}
+
+fn write_object(f: &mut fmt::Formatter<'_>, object: BTreeMap<&str, &Json<'_>>) -> fmt::Result {
+    f.write_str("{")?;
+    for (index, (key, value)) in object.into_iter().enumerate() {
+        f.write_str(if index == 0 { "" } else { "," })?;
+        write_text(f, key)?;
+        write!(f, ":{value}")?;
+    }
+    f.write_str("}")
+}
+
+fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+    // Every text can be written as JSON.
+    f.write_str(&serde_json::to_string(text).map_err(|_| fmt::Error)?)
+}
+
+/// Returns why these bytes are not JSON. This is rare, so they may be parsed again.
+fn reason(bytes: &[u8]) -> serde_json::Error {
+    let read = serde_json::from_slice::<serde_json::Value>(bytes);
+    read.err().unwrap_or_else(|| serde_json::Error::custom("it is not read as JSON"))
+}
+
+/// Lists and objects are nested less deeply than this, as in `serde_json`.
+const DEPTH_MAX: u8 = 128;
+/// A number of this length without an exponent always fits into an `f64`.
+const SHORT_NUMBER: usize = 300;
+
+/// Parses a document in one pass, and keeps only these keys if it is an object. Values that nobody needs are
+/// checked, but not built. `None` if the text is not JSON.
+fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
+    let mut scan = Scan { text, depth: 0, unescaped: None };
+    let mut document = Json::Null;
+    let end = match (scan.next(0)?, keys) {
+        ((b'{', at), Keys::These(keys)) => scan.fields(at, keys, &mut document)?,
+        ((first, at), _) => scan.value(first, at, Some(&mut document))?,
+    };
+    scan.next(end).is_none().then_some(document)
+}
+
+/// Each method begins to read at an index, and returns the index after what it has read. A value is written to
+/// its place, because returning and moving it would take as long as reading it. Without a place it is passed
+/// over.
+struct Scan<'a> {
+    text: &'a str,
+    /// The number of open lists and objects.
+    depth: u8,
+    /// The text that was read last, without its escapes. `None` if it has none.
+    unescaped: Option<String>,
+}
+
+impl<'a> Scan<'a> {
+    fn byte(&self, at: usize) -> Option<u8> {
+        self.text.as_bytes().get(at).copied()
+    }
+
+    /// Returns the next byte that is not blank, and the index after it.
+    fn next(&self, mut at: usize) -> Option<(u8, usize)> {
+        loop {
+            let byte = self.byte(at)?;
+            at += 1;
+            if !matches!(byte, b' ' | b'\t' | b'\n' | b'\r') {
+                return Some((byte, at));
+            }
+        }
+    }
+
+    /// Reads a value whose first byte was read already.
+    fn value(&mut self, first: u8, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+        match first {
+            b'"' => {
+                let end = self.text_end(at)?;
+                let text = self.meant(at, end)?;
+                put(place, Json::Text(text));
+                Some(end + 1)
+            }
+            b'-' | b'0'..=b'9' => self.number(at - 1, place),
+            b'{' => self.object(at, place),
+            b'[' => self.list(at, place),
+            b't' => self.word("rue", at, Json::Bool(true), place),
+            b'f' => self.word("alse", at, Json::Bool(false), place),
+            b'n' => self.word("ull", at, Json::Null, place),
+            _ => None,
+        }
+    }
+
+    fn word(&self, rest: &str, at: usize, value: Json<'a>, place: Option<&mut Json<'a>>) -> Option<usize> {
+        let is_there = self.text.get(at..)?.starts_with(rest);
+        put(place, value);
+        is_there.then_some(at + rest.len())
+    }
+
+    fn object(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+        let mut object = Vec::new();
+        let end = self.items(at, b'}', |scan, first, at| {
+            let (key, first, at) = scan.key(first, at)?;
+            let value = place.is_some().then(|| &mut object.push_mut((key, Json::Null)).1);
+            scan.value(first, at, value)
+        })?;
+        put(place, Json::Map(object));
+        Some(end)
+    }
+
+    /// Reads an object, and keeps only the values of these keys.
+    fn fields(&mut self, at: usize, keys: &'a [String], document: &mut Json<'a>) -> Option<usize> {
+        let (mut values, mut next): (Vec<_>, _) = (keys.iter().map(|_| Json::Null).collect(), 0);
+        let end = self.items(at, b'}', |scan, first, at| {
+            let (key, first, at) = scan.key(first, at)?;
+            let place = place_of(keys, &key, &mut next).and_then(|place| values.get_mut(place));
+            scan.value(first, at, place)
+        })?;
+        *document = Json::Fields(keys, values);
+        Some(end)
+    }
+
+    /// Reads a key whose first byte was read already, and the first byte of its value.
+    #[expect(clippy::inline_always, reason = "what it returns would be moved in memory")]
+    #[inline(always)]
+    fn key(&mut self, first: u8, at: usize) -> Option<(Cow<'a, str>, u8, usize)> {
+        let end = if first == b'"' { self.text_end(at)? } else { return None };
+        let key = self.meant(at, end)?;
+        let (b':', at) = self.next(end + 1)? else { return None };
+        let (first, at) = self.next(at)?;
+        Some((key, first, at))
+    }
+
+    fn list(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+        let mut list = Vec::new();
+        let end = self.items(at, b']', |scan, first, at| {
+            let item = place.is_some().then(|| list.push_mut(Json::Null));
+            scan.value(first, at, item)
+        })?;
+        put(place, Json::List(list));
+        Some(end)
+    }
+
+    /// Reads the items between brackets, with commas between them.
+    fn items(
+        &mut self,
+        at: usize,
+        bracket: u8,
+        mut item: impl FnMut(&mut Scan<'a>, u8, usize) -> Option<usize>,
+    ) -> Option<usize> {
+        self.depth += 1;
+        let (mut first, mut at) = self.next(at)?;
+        if self.depth == DEPTH_MAX {
+            return None;
+        }
+        while first != bracket {
+            at = item(self, first, at)?;
+            (first, at) = self.next(at)?;
+            if first == b',' {
+                (first, at) = self.next(at).filter(|(first, _)| *first != bracket)?;
+            } else if first != bracket {
+                return None;
+            }
+        }
+        self.depth -= 1;
+        Some(at)
+    }
+
+    fn number(&self, start: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+        let first = if self.byte(start) == Some(b'-') { start + 1 } else { start };
+        // No digit may follow a leading zero. If there is one, the caller refuses it.
+        let whole_end = if self.byte(first) == Some(b'0') { first + 1 } else { self.digits(first)? };
+        let mut end = whole_end;
+        if self.byte(end) == Some(b'.') {
+            end = self.digits(end + 1)?;
+        }
+        let mut has_exponent = false;
+        if let Some(b'e' | b'E') = self.byte(end) {
+            has_exponent = true;
+            let is_signed = matches!(self.byte(end + 1), Some(b'+' | b'-'));
+            end = self.digits(if is_signed { end + 2 } else { end + 1 })?;
+        }
+        let text = self.text.get(start..end)?;
+        if has_exponent || text.len() > SHORT_NUMBER {
+            serde_json::from_str::<f64>(text).ok()?;
+        }
+        if let Some(place) = place {
+            let whole = (end == whole_end).then(|| whole(text)).flatten();
+            *place = whole.map_or(Json::Decimal(text), Json::Whole);
+        }
+        Some(end)
+    }
+
+    /// Reads one or more digits.
+    fn digits(&self, at: usize) -> Option<usize> {
+        let rest = self.text.as_bytes().get(at..)?;
+        let count = rest.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(rest.len());
+        (count > 0).then_some(at + count)
+    }
+
+    /// Returns the index of the quote that ends a text.
+    #[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
+    #[inline(always)]
+    fn text_end(&mut self, start: usize) -> Option<usize> {
+        let end = start + special(self.text.as_bytes().get(start..)?)?;
+        if self.byte(end) == Some(b'"') { Some(end) } else { self.escaped_text_end(start, end) }
+    }
+
+    #[cold]
+    fn escaped_text_end(&mut self, start: usize, mut end: usize) -> Option<usize> {
+        while self.byte(end)? == b'\\' {
+            // The escaped character may be a quote, so it is skipped.
+            end += 2;
+            end += special(self.text.as_bytes().get(end..)?)?;
+        }
+        self.unescaped = Some(serde_json::from_str(self.text.get(start - 1..=end)?).ok()?);
+        Some(end)
+    }
+
+    /// Returns the text that was just read, without escapes.
+    fn meant(&mut self, start: usize, end: usize) -> Option<Cow<'a, str>> {
+        match self.unescaped.take() {
+            Some(text) => Some(Cow::Owned(text)),
+            None => self.text.get(start..end).map(Cow::Borrowed),
+        }
+    }
+}
+
+#[inline]
+fn put<'a>(place: Option<&mut Json<'a>>, value: Json<'a>) {
+    if let Some(place) = place {
+        *place = value;
+    }
+}
+
+/// Returns a number that fits into 64 bits, signed or unsigned. `-0` does not, because it would lose its
+/// sign.
+fn whole(text: &str) -> Option<i128> {
+    let signed = text.parse::<i64>().map(i128::from);
+    signed.or_else(|_| text.parse::<u64>().map(i128::from)).ok().filter(|_| text != "-0")
+}
+
+/// Returns the index of the first quote, backslash or control character. Examines eight bytes at a time.
+fn special(bytes: &[u8]) -> Option<usize> {
+    const fn eight(byte: u8) -> u64 {
+        u64::from_le_bytes([byte; 8])
+    }
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let quotes = (word ^ eight(b'"')).wrapping_sub(eight(1));
+        let backslashes = (word ^ eight(b'\\')).wrapping_sub(eight(1));
+        let controls = word.wrapping_sub(eight(b' '));
+        // The subtractions set the high bit of each byte that matches. After the first match they may set
+        // others as well, so only the first one counts.
+        let found = (quotes | backslashes | controls) & !word & eight(0x80);
+        if found != 0 {
+            return Some(index * 8 + found.trailing_zeros() as usize / 8);
+        }
+    }
+    let found = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+    Some(words.len() * 8 + found)
+}
+
+#[cfg(test)]
+mod tests {
+    use host::sim::Random;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::values::json_path::JsonPath;
+
+    /// Returns what it makes of these bytes, and what `serde_json` makes of them.
+    fn both(bytes: &[u8]) -> (Option<Value>, Option<Value>) {
+        let ours = Json::parse(bytes).ok().map(|json| serde_json::from_str(&json.to_string()).unwrap());
+        (ours, serde_json::from_slice(bytes).ok())
+    }
+
+    #[test]
+    fn numbers_come_out_as_they_were_written() {
+        for text in [
+            r#"{"a":[1,25000000000000000123,"1\\\"2,3",{"b":-0.10}],"c":1e5,"d":91001.70563155565}"#,
+            "-340282366920938463463374607431768211455",
+            "[]",
+        ] {
+            assert_eq!(Json::parse(text.as_bytes()).unwrap().to_string(), text);
+        }
+        let marked = Json::parse(b"\xef\xbb\xbf{\"b\": 1.50, \"a\": 2, \"b\": 3}").unwrap();
+        assert_eq!(marked.to_string(), r#"{"a":2,"b":3}"#);
+    }
+
+    #[test]
+    fn every_document_is_read_as_serde_json_reads_it() {
+        let deep = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth)).into_bytes();
+        let texts: [&[u8]; 20] = [
+            b"null",
+            b" {\"b\":1, \"a\":[true,false,null,-1,1.5,1e300]} ",
+            b"{\"a\":1,\"b\":2,\"a\":{\"c\":\"x\"}}",
+            br#"{"a\u0062\n":"\u00e9\t","\ud83d\ude00":"x"}"#,
+            b"{\"a\":\"\\ud800\"}",
+            b"{\"a\":\"\xff\"}",
+            b"{\"\xff\":1}",
+            b"18446744073709551615",
+            b"-9223372036854775808",
+            b"18446744073709551616",
+            b"1e999",
+            b"-0",
+            b"01",
+            b"{\"a\":1,}",
+            b"{} x",
+            b"{1:2}",
+            b"\"a\nb\"",
+            b"",
+            b"nul",
+            b"{\"$serde_json::private::Number\":\"1\"}",
+        ];
+        for bytes in texts {
+            let (found, expected) = both(bytes);
+            assert_eq!(found, expected, "{}", String::from_utf8_lossy(bytes));
+        }
+        for depth in [126, 127, 128, 129, 100_000] {
+            let (found, expected) = both(&deep(depth));
+            assert_eq!(found.is_some(), expected.is_some(), "{depth} levels");
+        }
+    }
+
+    #[test]
+    fn texts_and_keys_without_escapes_are_not_copied() {
+        let Ok(Json::Map(map)) = Json::parse(br#"{"a":"b","c":"\n"}"#) else { panic!("a map") };
+        let [(a, Json::Text(b)), (_, Json::Text(c))] = map.as_slice() else { panic!("two texts") };
+        assert!(matches!((a, b, c), (Cow::Borrowed("a"), Cow::Borrowed("b"), Cow::Owned(_))));
+    }
+
+    const WORDS: [&str; 16] = [
+        "null",
+        "true",
+        "false",
+        "0",
+        "-0",
+        "-12",
+        "18446744073709551615",
+        "-9223372036854775809",
+        "1.50",
+        "2e-3",
+        "-1E+400",
+        r#""""#,
+        r#""a text that is no short one, \"é\" 🚢""#,
+        r#""\u00e9\ud83d\ude00\\""#,
+        r#""\ud800""#,
+        "\"\t\"",
+    ];
+    const PLACES: [&str; 8] = ["a", "b", "a.b", "a.b.0", "b.1", "b.a.a", "é", "0.a"];
+
+    /// Writes a random document, in which some value may be broken.
+    fn write(text: &mut String, dice: &mut Random, depth: u64) {
+        let blank = ["", "", "", " ", "\n\t\r "][usize::try_from(dice.below(5)).unwrap()];
+        text.push_str(blank);
+        let kind = dice.below(if depth == 0 { 3 } else { 6 + depth });
+        let items = if kind < 2 { 0 } else { dice.below(5) };
+        if kind == 2 || kind > 4 {
+            text.push('{');
+            for item in 0..items {
+                text.push_str(if item == 0 { "" } else { "," });
+                text.push_str(
+                    [r#""a""#, r#""b" "#, r#""a.b""#, r#""\u0061""#, r#""é""#]
+                        [usize::try_from(dice.below(5)).unwrap()],
+                );
+                text.push(':');
+                write(text, dice, depth.saturating_sub(1));
+            }
+            text.push('}');
+        } else if kind > 2 {
+            text.push('[');
+            for item in 0..items {
+                text.push_str(if item == 0 { "" } else { "," });
+                write(text, dice, depth.saturating_sub(1));
+            }
+            text.push(']');
+        } else {
+            // The last words are not JSON.
+            let words = if dice.once_in(50) { WORDS.len() } else { WORDS.len() - 6 } as u64;
+            text.push_str(WORDS[usize::try_from(dice.below(words)).unwrap()]);
+        }
+        text.push_str(blank);
+    }
+
+    #[test]
+    fn whatever_is_wanted_of_a_document_serde_json_finds_the_same() {
+        let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
+        let mut dice = Random::new(seed);
+        let mut good = 0;
+        for _ in 0..5_000 {
+            let mut text = String::new();
+            write(&mut text, &mut dice, 4);
+            let mut bytes = text.into_bytes();
+            if dice.once_in(3) {
+                let at = usize::try_from(dice.below(bytes.len() as u64)).unwrap();
+                bytes[at] = b"\"\\{}[],:0 e\x1f\x80"[usize::try_from(dice.below(13)).unwrap()];
+            }
+            let places = PLACES.iter().filter(|_| dice.once_in(2)).filter_map(|place| JsonPath::new(place));
+            let places = places.collect::<Vec<_>>();
+            let context = format!("seed {seed}: {}", String::from_utf8_lossy(&bytes));
+            let keys = Keys::of(&places);
+            let (whole, part) = (Json::parse(&bytes), Json::parse_keys(&bytes, &keys));
+            match serde_json::from_slice::<Value>(&bytes) {
+                Ok(expected) => {
+                    let (whole, part) = (whole.expect(&context), part.expect(&context));
+                    assert_eq!(
+                        serde_json::from_str::<Value>(&whole.to_string()).unwrap(),
+                        expected,
+                        "{context}"
+                    );
+                    for place in &places {
+                        assert_eq!(place.find(&part), place.find(&whole), "{context}");
+                    }
+                    good += 1;
+                }
+                Err(error) => {
+                    assert_eq!(whole.expect_err(&context).to_string(), error.to_string(), "{context}");
+                    assert_eq!(part.expect_err(&context).to_string(), error.to_string(), "{context}");
+                }
+            }
+        }
+        assert!((1_000..4_500).contains(&good), "{good} of them are JSON");
+    }
+}

@@ -1,0 +1,544 @@
+//! Converts JSON values to the types of their columns. A value that would lose digits does not fit. Only
+//! times are cut, to the microseconds that every engine supports.
+
+use std::borrow::Cow;
+
+use arrow_schema::TimeUnit;
+use base64::Engine;
+use base64::alphabet;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use chrono::FixedOffset;
+
+use crate::values::column::{ColumnKind, Encoding, Type, TypeSet};
+use crate::values::json::Json;
+use crate::values::time_text::{TextTime, date_of_text, time_in_text};
+
+/// A value that fits its column.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Cell<'a> {
+    Null,
+    Bool(bool),
+    /// What its column counts: a number, units of a decimal, days since 1970, or a time.
+    Whole(i128),
+    F64(f64),
+    Text(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+    List(Vec<Cell<'a>>),
+}
+
+/// How to read a value, in addition to the type of its column.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spelling {
+    pub(crate) types: TypeSet,
+    pub(crate) encoding: Encoding,
+    /// The zone for times that name none.
+    pub(crate) zone: Option<FixedOffset>,
+}
+
+/// A hint how to make a value fit. Often empty.
+type Advice = &'static str;
+
+/// Converts a value to this type, and puts it into an empty cell. The cell is written in place, because
+/// returning and moving it would take as long as reading it.
+pub(crate) fn fill<'a>(
+    cell: &mut Cell<'a>,
+    of: &Type,
+    value: &'a Json<'_>,
+    spelling: Spelling,
+) -> Result<(), Advice> {
+    let is_text = matches!(of, Type::Simple(ColumnKind::Utf8 | ColumnKind::Json));
+    if !is_text && value.text().is_some_and(|text| text.chars().all(char::is_whitespace)) {
+        return Ok(());
+    }
+    *cell = match of {
+        Type::Simple(kind) => return fill_simple(cell, *kind, value, spelling),
+        Type::Decimal(decimal) if spelling.encoding == Encoding::Base64 => {
+            let bytes = value.text().and_then(base64).ok_or("")?;
+            Cell::Whole(decimal.of_bytes(&bytes).ok_or("")?)
+        }
+        Type::Decimal(decimal) => Cell::Whole(decimal.read(value).ok_or("")?),
+        Type::Date => Cell::Whole(date(value).ok_or("")?.into()),
+        Type::List(items) => {
+            let Json::List(list) = value else { return Err("it is no list") };
+            let mut cells = Vec::with_capacity(list.len());
+            for item in list {
+                let cell = cells.push_mut(Cell::Null);
+                if !matches!(item, Json::Null) {
+                    fill(cell, items, item, spelling)?;
+                }
+            }
+            Cell::List(cells)
+        }
+    };
+    Ok(())
+}
+
+fn fill_simple<'a>(
+    cell: &mut Cell<'a>,
+    kind: ColumnKind,
+    value: &'a Json<'_>,
+    spelling: Spelling,
+) -> Result<(), Advice> {
+    *cell = match (kind, value) {
+        (ColumnKind::Bool, _) => Cell::Bool(truth(value).ok_or("")?),
+        (ColumnKind::I64, _) => Cell::Whole(i64::try_from(whole(value).ok_or("")?).map_err(|_| "")?.into()),
+        (ColumnKind::U64, _) => Cell::Whole(u64::try_from(whole(value).ok_or("")?).map_err(|_| "")?.into()),
+        (ColumnKind::F64, _) => Cell::F64(float(value).ok_or("")?),
+        (ColumnKind::Utf8, Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
+        (ColumnKind::Utf8, Json::Whole(_) | Json::Decimal(_)) => Cell::Text(number_text(value).ok_or("")?),
+        (ColumnKind::Utf8, Json::Bool(is_true)) => Cell::Text(is_true.to_string().into()),
+        (ColumnKind::Utf8, _) => return Err("`json` takes any value"),
+        (ColumnKind::Json, _) => Cell::Text(value.to_string().into()),
+        (ColumnKind::Binary, Json::Text(text)) => {
+            let bytes = match spelling.encoding {
+                Encoding::Hex => bytes_of_hex(text.strip_prefix("0x").unwrap_or(text)),
+                Encoding::Base64 => base64(text),
+            };
+            Cell::Bytes(bytes.ok_or("")?.into())
+        }
+        (ColumnKind::Binary, _) => return Err(""),
+        (ColumnKind::Timestamp(unit), _) => Cell::Whole(time(value, unit, spelling)?.into()),
+    };
+    Ok(())
+}
+
+/// How many characters of a value a message shows.
+const SHOWN_CHARS_MAX: usize = 80;
+
+/// Returns the beginning of a value.
+pub(crate) fn shown(value: &Json<'_>) -> String {
+    let text = value.to_string();
+    let mut shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+    if shown.len() < text.len() {
+        shown.push('…');
+    }
+    shown
+}
+
+/// Returns a number as it is written, or a text, which may contain one.
+fn number_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
+    match value {
+        Json::Whole(number) => Some(number.to_string().into()),
+        Json::Decimal(text) => Some(Cow::Borrowed(text)),
+        Json::Text(text) => Some(Cow::Borrowed(text.trim())),
+        _ => None,
+    }
+}
+
+/// Returns the number times 10^`places`, if that is whole. The number may be written as text, decimal or with
+/// `0x`.
+pub(crate) fn units(value: &Json<'_>, places: u8) -> Option<i128> {
+    let factor = || 10i128.checked_pow(places.into());
+    match value {
+        Json::Whole(number) => number.checked_mul(factor()?),
+        Json::Decimal(text) => scaled(text, places.into()),
+        Json::Text(text) => {
+            let text = text.trim();
+            match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+                Some(digits) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+                    i128::from_str_radix(digits, 16).ok()?.checked_mul(factor()?)
+                }
+                Some(_) => None,
+                None => scaled(text, places.into()),
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Returns the number if it is whole.
+#[inline]
+pub(crate) fn whole(value: &Json<'_>) -> Option<i128> {
+    if let Json::Whole(number) = value { Some(*number) } else { units(value, 0) }
+}
+
+fn float(value: &Json<'_>) -> Option<f64> {
+    let text = number_text(value)?;
+    nearest(&text).or_else(|| nearest(&whole(value)?.to_string()))
+}
+
+fn truth(value: &Json<'_>) -> Option<bool> {
+    match value {
+        Json::Bool(is_true) => Some(*is_true),
+        Json::Whole(0) => Some(false),
+        Json::Whole(1) => Some(true),
+        Json::Text(text) => match text.trim().to_ascii_lowercase().as_str() {
+            "true" | "t" | "yes" | "1" => Some(true),
+            "false" | "f" | "no" | "0" => Some(false),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Decodes base64 with or without `=` at its end, in the standard or the URL-safe alphabet.
+fn base64(text: &str) -> Option<Vec<u8>> {
+    const CONFIG: GeneralPurposeConfig =
+        GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const OF_FILES: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CONFIG);
+    const OF_ADDRESSES: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, CONFIG);
+    OF_FILES.decode(text).or_else(|_| OF_ADDRESSES.decode(text)).ok()
+}
+
+/// The last day of the year 9999, in days since 1970.
+const DAYS_MAX: i128 = 2_932_896;
+
+/// Reads a day from a text, from a number such as 20240501, or from a number of days since 1970.
+fn date(value: &Json<'_>) -> Option<i32> {
+    if let Some(days) = value.text().and_then(date_of_text) {
+        return Some(days);
+    }
+    let number = whole(value)?;
+    if (10_000_101..=99_991_231).contains(&number) {
+        return date_of_text(&number.to_string());
+    }
+    i32::try_from(number).ok().filter(|_| number.abs() <= DAYS_MAX)
+}
+
+/// The last second of the year 9999. A later time must have another unit than the column.
+const SECONDS_MAX: i128 = 253_402_300_799;
+
+/// How many excess digits of a time are cut. Programs that keep seconds in a 64-bit float print this many.
+const DIGITS_CUT_MAX: u8 = 15;
+
+/// Returns the time in the unit of the table's column.
+fn time(value: &Json<'_>, unit: TimeUnit, spelling: Spelling) -> Result<i64, Advice> {
+    // How many decimal places of a second a number has, and how many the table keeps.
+    let given: u8 = match unit {
+        TimeUnit::Second => 0,
+        TimeUnit::Millisecond => 3,
+        TimeUnit::Microsecond => 6,
+        TimeUnit::Nanosecond => 9,
+    };
+    let (kept, cut_max) = match spelling.types {
+        TypeSet::Common => (6, DIGITS_CUT_MAX),
+        // Seconds are kept as milliseconds, and nothing is cut.
+        TypeSet::First => (given.max(3), 0),
+    };
+    let power = |places: u8| 10i128.pow(places.into());
+    let text = value.text().map_or(TextTime::None, |text| time_in_text(text, spelling.zone));
+    let units = match text {
+        TextTime::Nanos(nanos) => {
+            let unit = power(9 - kept);
+            (cut_max > 0 || nanos % unit == 0).then(|| nanos.div_euclid(unit))
+        }
+        TextTime::None => {
+            let (more, less) = (kept.saturating_sub(given), given.saturating_sub(kept));
+            let cut = |digits| Some(units(value, more + digits)?.div_euclid(power(digits)));
+            (0..=cut_max).find_map(cut).map(|units| units.div_euclid(power(less)))
+        }
+        TextTime::NoZone => {
+            return Err("it names no zone: `zone = \"UTC\"` in the plan says which one is meant");
+        }
+        TextTime::Year => return Err("it is a year"),
+        TextTime::Day => {
+            return Err(
+                "it is a day: the type `date` takes it, or a `zone` in the plan makes it its midnight",
+            );
+        }
+    };
+    let units = units.ok_or("")?;
+    if units.abs() > SECONDS_MAX * power(kept) {
+        return Err("that is after the year 9999: it counts another unit than the column's");
+    }
+    i64::try_from(units).map_err(|_| "")
+}
+
+/// Parses a written number such as `12`, `1.0` or `2.5e3`. Returns it times 10^`places`, if that is whole:
+/// `1.25` with two places is 125.
+fn scaled(text: &str, places: i64) -> Option<i128> {
+    let (is_negative, digits) = match text.strip_prefix('-') {
+        Some(digits) => (true, digits),
+        None => (false, text.strip_prefix('+').unwrap_or(text)),
+    };
+    let (digits, exponent) = match digits.split_once(['e', 'E']) {
+        Some((digits, exponent)) => (digits, exponent.parse::<i64>().ok()?),
+        None => (digits, 0),
+    };
+    let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
+    if whole.is_empty() && part.is_empty() {
+        return None;
+    }
+    // Zeros at the end count as decimal places, so that `1200e-2` is whole.
+    let part = part.trim_end_matches('0');
+    let front = if part.is_empty() { whole.trim_end_matches('0') } else { whole };
+    let factor = 10i128.checked_pow(u32::try_from(part.len()).ok()?);
+    let digits = match (unsigned(front)?, unsigned(part)?) {
+        (0, 0) => return Some(0),
+        (0, part) => part,
+        (front, part) => front.checked_mul(factor?)?.checked_add(part)?,
+    };
+    let zeros =
+        i64::try_from(whole.len() - front.len()).ok()?.checked_sub(i64::try_from(part.len()).ok()?)?;
+    let zeros = u32::try_from(zeros.checked_add(exponent)?.checked_add(places)?).ok()?;
+    let value = digits.checked_mul(10i128.checked_pow(zeros)?)?;
+    Some(if is_negative { -value } else { value })
+}
+
+/// Returns the value of these digits; 0 if there are none.
+fn unsigned(digits: &str) -> Option<i128> {
+    /// Numbers with up to this many digits fit into 64 bits. Most numbers do.
+    const SHORT: usize = 19;
+    if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    match digits.len() {
+        0 => Some(0),
+        1..=SHORT => digits.parse::<u64>().ok().map(i128::from),
+        _ => digits.parse().ok(),
+    }
+}
+
+/// Returns the nearest `f64`; `None` for words such as `nan`.
+fn nearest(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|value: &f64| value.is_finite())
+}
+
+/// Decodes hexadecimal digits in a tenth of the time that the crate `hex` takes, because no branch depends
+/// on a digit. `None` for an odd number of digits, or for any other character.
+fn bytes_of_hex(text: &str) -> Option<Vec<u8>> {
+    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
+    let is_hex = text.bytes().fold(true, |is_hex, digit| is_hex & digit.is_ascii_hexdigit());
+    // Only letters have the seventh bit set, and the last four bits of `a` and `A` are 1.
+    let value = |digit: u8| (digit & 0x0f) + 9 * (digit >> 6);
+    is_hex.then(|| pairs.iter().map(|&[high, low]| value(high) << 4 | value(low)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use host::sim::Random;
+
+    use super::*;
+
+    fn read(kind: &str, json: &str, spelling: Spelling) -> Result<Cell<'static>, Advice> {
+        let document = Json::parse(json.as_bytes()).unwrap();
+        let mut cell = Cell::Null;
+        fill(&mut cell, &Type::of_name(kind).unwrap(), &document, spelling).map(|()| owned(cell))
+    }
+
+    fn owned(cell: Cell<'_>) -> Cell<'static> {
+        match cell {
+            Cell::Null => Cell::Null,
+            Cell::Bool(value) => Cell::Bool(value),
+            Cell::Whole(value) => Cell::Whole(value),
+            Cell::F64(value) => Cell::F64(value),
+            Cell::Text(text) => Cell::Text(text.into_owned().into()),
+            Cell::Bytes(bytes) => Cell::Bytes(bytes.into_owned().into()),
+            Cell::List(cells) => Cell::List(cells.into_iter().map(owned).collect()),
+        }
+    }
+
+    const PLAIN: Spelling = Spelling { types: TypeSet::Common, encoding: Encoding::Hex, zone: None };
+    const FIRST: Spelling = Spelling { types: TypeSet::First, ..PLAIN };
+
+    #[test]
+    fn one_value_has_the_same_spellings_in_each_type_of_number() {
+        for spelled in
+            ["255", "255.0", "2.55e2", "\"255\"", "\" 255 \"", "\"0xff\"", "\"0XFF\"", "\"+255.0\""]
+        {
+            assert_eq!(read("i64", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
+            assert_eq!(read("u64", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
+            assert_eq!(read("u64", spelled, FIRST), Ok(Cell::Whole(255)), "{spelled}");
+            assert_eq!(read("f64", spelled, PLAIN), Ok(Cell::F64(255.0)), "{spelled}");
+            assert_eq!(read("decimal(10, 2)", spelled, PLAIN), Ok(Cell::Whole(25_500)), "{spelled}");
+            assert_eq!(read("timestamp_s", spelled, PLAIN), Ok(Cell::Whole(255_000_000)), "{spelled}");
+            assert_eq!(read("date", spelled, PLAIN), Ok(Cell::Whole(255)), "{spelled}");
+        }
+        for kind in ["i64", "u64", "f64", "decimal(10, 2)", "timestamp_s", "date", "bool"] {
+            assert_eq!(read(kind, "\"\"", PLAIN), Ok(Cell::Null), "{kind}");
+            for spelled in ["\"many\"", "\"0x\"x", "\"0x-1\"", "[1]", "{}"] {
+                let spelled = spelled.trim_end_matches('x');
+                assert!(read(kind, spelled, PLAIN).is_err(), "{kind} {spelled}");
+            }
+        }
+    }
+
+    #[test]
+    fn values_fit_their_columns_without_loss() {
+        for (kind, json, expected) in [
+            ("u64", "18446744073709551615", Cell::Whole(u64::MAX.into())),
+            ("i64", "\"-5\"", Cell::Whole(-5)),
+            ("utf8", "12", Cell::Text("12".into())),
+            ("utf8", "1.50", Cell::Text("1.50".into())),
+            ("utf8", "true", Cell::Text("true".into())),
+            ("utf8", "\"\"", Cell::Text("".into())),
+            ("json", r#"["a", 1]"#, Cell::Text("[\"a\",1]".into())),
+            ("binary", "\"0x0aFF\"", Cell::Bytes(vec![10, 255].into())),
+            ("f64", "\"0.00001000\"", Cell::F64(1e-5)),
+            ("bool", "1", Cell::Bool(true)),
+            ("bool", "\"False\"", Cell::Bool(false)),
+            ("list(i64)", "[1, \"0x2\", null]", Cell::List(vec![Cell::Whole(1), Cell::Whole(2), Cell::Null])),
+            ("date", "\"2024-05-01\"", Cell::Whole(19_844)),
+            ("date", "20240501", Cell::Whole(19_844)),
+            ("date", "\"2024-05-01T00:00:00Z\"", Cell::Whole(19_844)),
+        ] {
+            assert_eq!(read(kind, json, PLAIN), Ok(expected), "{kind} {json}");
+        }
+        for (kind, json) in [
+            ("u64", "-1"),
+            ("u64", "1.5"),
+            ("u64", "\"0x10000000000000000\""),
+            ("i64", "9223372036854775808"),
+            ("bool", "2"),
+            ("binary", "\"0xabc\""),
+            ("binary", "\"zz\""),
+            ("f64", "true"),
+            ("utf8", "[1]"),
+            ("list(i64)", "1"),
+            ("list(i64)", "[1.5]"),
+            ("date", "\"2024-05-01T00:00:01Z\""),
+            ("date", "20241301"),
+        ] {
+            assert!(read(kind, json, PLAIN).is_err(), "{kind} {json}");
+        }
+    }
+
+    #[test]
+    fn base64_is_read_where_the_plan_says_so() {
+        let spelling = Spelling { encoding: Encoding::Base64, ..PLAIN };
+        for (json, bytes) in
+            [("\"wP/u\"", vec![0xc0, 0xff, 0xee]), ("\"_w==\"", vec![255]), ("\"_w\"", vec![255])]
+        {
+            assert_eq!(read("binary", json, spelling), Ok(Cell::Bytes(bytes.into())), "{json}");
+        }
+        assert_eq!(read("decimal(10, 2)", "\"AfQ=\"", spelling), Ok(Cell::Whole(500)));
+        assert_eq!(read("decimal(10, 2)", "\"/w==\"", spelling), Ok(Cell::Whole(-1)));
+        assert!(read("binary", "\"%\"", spelling).is_err());
+    }
+
+    #[test]
+    fn a_time_is_kept_to_the_microsecond_in_whatever_unit_it_came() {
+        const MICROS: i128 = 1_699_999_999_123_456;
+        for (kind, json) in [
+            ("timestamp_s", "1699999999.123456"),
+            ("timestamp_s", "1699999999.1234567"),
+            ("timestamp_s", "\"1699999999.123456789012\""),
+            ("timestamp_ms", "1699999999123.456"),
+            ("timestamp_us", "1699999999123456"),
+            ("timestamp_us", "\"0x60a241810e000\""),
+            ("timestamp_ns", "1699999999123456789"),
+            ("timestamp_us", "\"2023-11-14T22:13:19.123456789Z\""),
+        ] {
+            assert_eq!(read(kind, json, PLAIN), Ok(Cell::Whole(MICROS)), "{kind} {json}");
+        }
+        assert_eq!(read("timestamp_s", "\"0x64b03553\"", PLAIN), Ok(Cell::Whole(1_689_269_587_000_000)));
+        assert_eq!(read("timestamp_s", "\"1534614057.321\"", PLAIN), Ok(Cell::Whole(1_534_614_057_321_000)));
+        assert!(read("timestamp_s", "1689269891000", PLAIN).unwrap_err().contains("another unit"));
+        assert_eq!(read("timestamp_s", "\"2023\"", PLAIN), Err("it is a year"));
+    }
+
+    #[test]
+    fn a_time_without_a_zone_has_that_of_the_plan() {
+        let zone = |text: &str| Spelling { zone: Some(text.parse().unwrap()), ..PLAIN };
+        let noon = 1_714_557_600_000_000;
+        assert!(read("timestamp_us", "\"2024-05-01 10:00:00\"", PLAIN).unwrap_err().contains("zone"));
+        assert!(read("timestamp_us", "\"2024-05-01\"", PLAIN).unwrap_err().contains("`date`"));
+        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00\"", zone("+00:00")), Ok(Cell::Whole(noon)));
+        assert_eq!(read("timestamp_us", "\"2024-05-01T12:00:00.0\"", zone("+02:00")), Ok(Cell::Whole(noon)));
+        assert_eq!(
+            read("timestamp_us", "\"2024-05-01\"", zone("+14:00")),
+            Ok(Cell::Whole(noon - 24 * 3_600_000_000))
+        );
+        assert_eq!(read("timestamp_us", "\"2024-05-01 10:00:00Z\"", zone("+05:00")), Ok(Cell::Whole(noon)));
+    }
+
+    #[test]
+    fn a_store_of_the_first_releases_keeps_its_units_and_loses_nothing() {
+        for (kind, json, expected) in [
+            ("timestamp_s", "1.25", Some(1250)),
+            ("timestamp_s", "1.2501", None),
+            ("timestamp_ms", "\"1970-01-01T00:00:01.5Z\"", Some(1500)),
+            ("timestamp_ms", "\"1970-01-01T00:00:01.123456Z\"", None),
+            ("timestamp_us", "0.5", None),
+            ("timestamp_ns", "\"1970-01-01T00:00:01.000000005Z\"", Some(1_000_000_005)),
+        ] {
+            assert_eq!(read(kind, json, FIRST).ok(), expected.map(Cell::Whole), "{kind} {json}");
+        }
+    }
+
+    #[test]
+    fn a_long_value_is_shown_by_its_beginning() {
+        let long = format!("\"{}\"", "x".repeat(100));
+        assert_eq!(shown(&Json::parse(long.as_bytes()).unwrap()), format!("{}…", &long[..80]));
+    }
+
+    #[test]
+    fn whole_numbers_are_read_in_each_spelling() {
+        for (text, places, value) in [
+            ("0", 0, Some(0)),
+            ("-0.00", 0, Some(0)),
+            ("12", 0, Some(12)),
+            ("+12", 0, Some(12)),
+            ("1.0", 0, Some(1)),
+            ("-2.5e3", 0, Some(-2500)),
+            ("1200E-2", 0, Some(12)),
+            ("00012.500", 1, Some(125)),
+            ("1534614057.321597", 6, Some(1_534_614_057_321_597)),
+            ("340282366920938463463", 0, Some(340_282_366_920_938_463_463)),
+            ("1.5", 0, None),
+            ("1e400", 0, None),
+            ("1e99999999999999999999", 0, None),
+            ("", 0, None),
+            (".", 0, None),
+            ("1.2.3", 0, None),
+            ("0x1", 0, None),
+            ("1 ", 0, None),
+            ("é", 0, None),
+        ] {
+            assert_eq!(scaled(text, places), value, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_number_is_the_same_wherever_its_point_stands() {
+        let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
+        let mut dice = Random::new(seed);
+        for _ in 0..20_000 {
+            let digits = (u128::from(dice.next()) << 62 | u128::from(dice.next() >> 2)) >> dice.below(126);
+            let (places, zeros) = (dice.below(25), dice.below(4));
+            let mut text = format!("{digits:040}{:0<1$}", "", usize::try_from(zeros).unwrap());
+            // Moves the point to the left, and adds the exponent that undoes this.
+            let moved = dice.below(40);
+            text.insert(text.len() - usize::try_from(moved).unwrap(), '.');
+            let exponent = i128::from(moved) - i128::from(zeros) - i128::from(places);
+            let text = format!("{text}e{exponent}");
+            let expected = i128::try_from(digits).unwrap();
+            assert_eq!(scaled(&text, i64::try_from(places).unwrap()), Some(expected), "seed {seed}: {text}");
+            let is_whole = digits.is_multiple_of(10);
+            assert_eq!(
+                scaled(&text, i64::try_from(places).unwrap() - 1).is_some(),
+                is_whole,
+                "seed {seed}: {text}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_nearest_number_is_the_one_that_others_read() {
+        assert_eq!(nearest("91001.70563155565"), Some(91_001.705_631_555_65));
+        assert_eq!(nearest("0.00001000"), Some(1e-5));
+        for text in ["nan", "inf", "1e999", "", "1_000", "0x1"] {
+            assert_eq!(nearest(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_same_texts_are_hexadecimal_as_for_the_crate() {
+        let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
+        let mut dice = Random::new(seed);
+        for _ in 0..5_000 {
+            let mut text: String = (0..dice.below(70))
+                .map(|_| char::from(b"0123456789abcdefABCDEF"[usize::try_from(dice.below(22)).unwrap()]))
+                .collect();
+            if dice.once_in(3) {
+                // Also the neighbours of the digits in ASCII, and characters that are longer than a byte.
+                text.push(
+                    ['/', ':', '@', 'G', '`', 'g', ' ', '\0', 'é', 'ａ']
+                        [usize::try_from(dice.below(10)).unwrap()],
+                );
+                text.push_str(["", "0"][usize::try_from(dice.below(2)).unwrap()]);
+            }
+            assert_eq!(bytes_of_hex(&text), hex::decode(&text).ok(), "seed {seed}: {text:?}");
+        }
+    }
+}

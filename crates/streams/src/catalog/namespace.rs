@@ -1,0 +1,144 @@
+//! `Namespace`: one dataset as engines get it, table by table.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use host::locked;
+use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store};
+use tokio::sync::{Mutex as Turn, Semaphore};
+
+use crate::catalog::sealed::Sealed;
+use crate::error::{Error, blocking};
+use crate::output::Output;
+
+/// How many footers are read before queries first use them, and by how many threads.
+const FOOTERS_FIRST: usize = 256;
+const FOOTER_READERS: usize = 8;
+
+/// How many loads of one dataset have a thread at a time. The others wait, and then find the work done.
+const LOADS_MAX: usize = 2;
+
+/// One dataset in a bucket that engines can read.
+#[derive(Debug)]
+pub struct Namespace {
+    /// The URL of the folder with all its objects, as engines know it.
+    location: String,
+    store: Store,
+    pub(super) contents: Contents,
+    objects: Objects,
+    pub(super) stale_max: Duration,
+    loads: Arc<Semaphore>,
+    described: Mutex<HashMap<String, Arc<Described>>>,
+}
+
+#[derive(Debug)]
+pub(super) enum Contents {
+    Live(Arc<Output>),
+    Sealed(Sealed),
+}
+
+/// What earlier descriptions of a table have left.
+#[derive(Debug, Default)]
+struct Described {
+    manifests: Mutex<IcebergManifests>,
+    /// Held while footers are read.
+    reading: Turn<()>,
+}
+
+impl Namespace {
+    pub(super) fn new(
+        (location, store): (String, Store),
+        contents: Contents,
+        objects: &Objects,
+        stale_max: Duration,
+    ) -> Namespace {
+        let (objects, loads) = (objects.clone(), Arc::new(Semaphore::new(LOADS_MAX)));
+        Namespace { location, store, contents, objects, stale_max, loads, described: Mutex::default() }
+    }
+
+    /// Returns the URL of the folder with all its objects, as engines know it.
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
+    /// Returns the names of its tables. A plan names them before there is a record, and whatever its store does.
+    ///
+    /// # Errors
+    /// Those of [`Namespace::load`].
+    pub async fn tables(self: &Arc<Self>) -> Result<Vec<String>, Error> {
+        let names = |dataset: &Dataset| dataset.all_tables().map(str::to_owned).collect();
+        match &self.contents {
+            Contents::Sealed(sealed) => Ok(names(&sealed.look(self.stale_max).await?)),
+            Contents::Live(output) => {
+                let output = Arc::clone(output);
+                blocking(move || Ok(output.table_names()?)).await
+            }
+        }
+    }
+
+    /// Returns a table with every record that was acknowledged before this call. All its files can be read for
+    /// [`Objects::KEPT_FOR`]. `None` if there is no such table.
+    ///
+    /// # Errors
+    /// [`Error::Tables`] when the store is damaged or away, or the log does not continue it.
+    pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
+        let sealed = match &self.contents {
+            Contents::Sealed(sealed) => sealed.look(self.stale_max).await?,
+            Contents::Live(_) => Dataset::default(),
+        };
+        let turn = Arc::clone(&self.loads).acquire_owned().await;
+        let (own, name) = (Arc::clone(self), name.to_owned());
+        blocking(move || {
+            let dataset =
+                if let Contents::Live(output) = &own.contents { output.snapshot()? } else { sealed };
+            let table = own.describe(name, dataset);
+            drop(turn);
+            table
+        })
+        .await
+    }
+
+    fn describe(self: Arc<Self>, name: String, dataset: Dataset) -> Result<Option<IcebergTable>, Error> {
+        if !dataset.all_tables().any(|table| table == name) {
+            return Ok(None);
+        }
+        let described = Arc::clone(locked(&self.described).entry(name.clone()).or_default());
+        let mut manifests = locked(&described.manifests);
+        let Some(table) = dataset.iceberg(&name, &self.location, &mut manifests) else { return Ok(None) };
+        let missing = manifests.footers.missing(&name, &dataset);
+        drop(manifests);
+        self.objects.keep_head(&self.location, &dataset);
+        self.objects.keep_table(&self.location, &table)?;
+        if !missing.is_empty() {
+            // Queries do not wait for the footers. After an error, the next query starts this again.
+            tokio::spawn(async move { self.read_footers(&described, (name, dataset), &missing).await });
+        }
+        Ok(Some(table))
+    }
+
+    async fn read_footers(
+        &self,
+        described: &Described,
+        of: (String, Dataset),
+        missing: &[usize],
+    ) -> Result<(), Error> {
+        let Ok(_reading) = described.reading.try_lock() else { return Ok(()) };
+        let (of, mut rest, mut len) = (Arc::new(of), missing, FOOTERS_FIRST);
+        while !rest.is_empty() {
+            let (part, after) = rest.split_at(len.min(rest.len()));
+            let readers = part.chunks(part.len().div_ceil(FOOTER_READERS)).map(|places| {
+                let (of, store, places) = (Arc::clone(&of), self.store.clone(), places.to_vec());
+                blocking(move || Ok(of.1.footers(&of.0, &store, &places)?))
+            });
+            for read in try_join_all(readers).await? {
+                locked(&described.manifests).footers.add(read);
+            }
+            // The manifests are rebuilt after each part, so the parts grow.
+            (rest, len) = (after, 2 * len);
+        }
+        locked(&described.manifests).footers.finish(&of.1);
+        Ok(())
+    }
+}

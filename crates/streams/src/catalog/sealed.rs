@@ -1,0 +1,94 @@
+//! `Sealed`: a dataset whose log is not here. It is read from its store for each load, and from memory while the
+//! store does not answer.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::{Clock, locked};
+use sealer::{Dataset, SealedTables, Store};
+use tokio::sync::Mutex as Turn;
+
+use crate::error::{Error, blocking};
+
+/// How long a load waits for a store whose tables are known.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct Sealed {
+    /// Locked while the store is asked. Those that wait for it take no thread.
+    tables: Arc<Turn<SealedTables>>,
+    last: Arc<Mutex<Last>>,
+    clock: Clock,
+}
+
+#[derive(Debug, Default)]
+struct Last {
+    /// The tables at the last answer of the store, and when that was.
+    known: Option<(Dataset, Duration)>,
+    /// Why the last look failed.
+    failure: Option<sealer::Error>,
+    is_slow: bool,
+}
+
+impl Sealed {
+    pub(super) fn new(store: &Store, clock: &Clock) -> Sealed {
+        Sealed {
+            tables: Arc::new(Turn::new(SealedTables::of(store))),
+            last: Arc::default(),
+            clock: clock.clone(),
+        }
+    }
+
+    /// Returns the tables. While the store does not answer, those of its last answer count for `stale_max`.
+    pub(super) async fn look(&self, stale_max: Duration) -> Result<Dataset, Error> {
+        let (known, is_away) = {
+            let last = locked(&self.last);
+            let known =
+                last.known.clone().filter(|(_, at)| self.clock.monotonic().saturating_sub(*at) <= stale_max);
+            (known, last.is_slow || last.failure.as_ref().is_some_and(sealer::Error::is_transient))
+        };
+        let Some((known, _)) = known else { return self.ask().await };
+        if is_away {
+            self.ask_aside();
+            return Ok(known);
+        }
+        match tokio::time::timeout(ANSWER_MAX, self.ask()).await {
+            Ok(Err(Error::Tables(error))) if error.is_transient() => Ok(known),
+            Ok(answered) => answered,
+            Err(_) => {
+                locked(&self.last).is_slow = true;
+                Ok(known)
+            }
+        }
+    }
+
+    async fn ask(&self) -> Result<Dataset, Error> {
+        let mut tables = Arc::clone(&self.tables).lock_owned().await;
+        let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
+        blocking(move || Ok(look(&mut tables, &last, &clock)?)).await
+    }
+
+    /// Asks the store in a thread that nobody waits for, unless it is being asked.
+    pub(super) fn ask_aside(&self) {
+        if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
+            let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
+            tokio::task::spawn_blocking(move || look(&mut tables, &last, &clock).map(drop));
+        }
+    }
+
+    /// Returns why the tables could not be loaded the last time. An outage only counts if nothing is known.
+    pub(super) fn failure(&self) -> Option<sealer::Error> {
+        let last = locked(&self.last);
+        last.failure.clone().filter(|error| !error.is_transient() || last.known.is_none())
+    }
+}
+
+fn look(tables: &mut SealedTables, last: &Mutex<Last>, clock: &Clock) -> Result<Dataset, sealer::Error> {
+    let looked = tables.look();
+    let mut last = locked(last);
+    (last.failure, last.is_slow) = (looked.as_ref().err().cloned(), false);
+    if let Ok(dataset) = &looked {
+        last.known = Some((dataset.clone(), clock.monotonic()));
+    }
+    looked
+}

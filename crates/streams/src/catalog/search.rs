@@ -1,0 +1,66 @@
+//! Finds the sealed stores in a bucket.
+
+use std::collections::VecDeque;
+
+use buckets::Reason;
+use object_store::path::Path;
+use object_store::{Error, ObjectStore, ObjectStoreExt};
+use sealer::Manifest;
+
+/// How deep a store may be in a bucket, counted in folders below the root.
+const DEPTH_MAX: usize = 3;
+
+/// The most folders that are searched in a bucket, those nearest to the root first.
+pub(super) const FOLDERS_MAX: usize = 1_000;
+
+const FIRST_MANIFEST: &str = "00000000000000000001.json";
+
+/// A longer object is not a manifest.
+const MANIFEST_BYTES_MAX: u64 = 64 << 20;
+
+/// The result of a search.
+#[derive(Debug, Default)]
+pub(super) struct Search {
+    /// The folder of each store, with the name of its dataset, or why that cannot be read.
+    pub(super) stores: Vec<(Path, Result<String, String>)>,
+    /// Whether folders were left out because there are too many.
+    pub(super) is_cut: bool,
+}
+
+/// Searches a bucket. A folder that may not be listed is left out.
+pub(super) async fn search(bucket: &dyn ObjectStore) -> Result<Search, Error> {
+    let (mut search, mut ahead) = (Search::default(), VecDeque::from([(Path::default(), 0)]));
+    for _ in 0..FOLDERS_MAX {
+        let Some((folder, depth)) = ahead.pop_front() else { break };
+        let below = Some(&folder).filter(|folder| !folder.as_ref().is_empty());
+        let folders = match bucket.list_with_delimiter(below).await {
+            Err(Error::NotFound { .. }) => continue,
+            Err(error) if depth > 0 && !Reason::of(&error).is_transient() => continue,
+            listed => listed?.common_prefixes,
+        };
+        if folders.iter().any(|folder| folder.filename() == Some("manifests")) {
+            search.stores.extend(dataset_in(bucket, &folder).await?.map(|dataset| (folder, dataset)));
+        } else if depth < DEPTH_MAX {
+            let room = FOLDERS_MAX.saturating_sub(ahead.len());
+            ahead.extend(folders.into_iter().take(room + 1).map(|folder| (folder, depth + 1)));
+        }
+    }
+    search.is_cut = !ahead.is_empty();
+    Ok(search)
+}
+
+/// Returns the name of the dataset in a folder. `None` if nothing is sealed there.
+async fn dataset_in(
+    bucket: &dyn ObjectStore,
+    folder: &Path,
+) -> Result<Option<Result<String, String>>, Error> {
+    let path = folder.clone().join("manifests").join(FIRST_MANIFEST);
+    let found = match bucket.get(&path).await {
+        Ok(found) if found.meta.size <= MANIFEST_BYTES_MAX => found,
+        Ok(_) | Err(Error::NotFound { .. }) => return Ok(None),
+        Err(error) if Reason::of(&error).is_transient() => return Err(error),
+        Err(error) => return Ok(Some(Err(format!("{path}: {}", Reason::of(&error))))),
+    };
+    let manifest = Manifest::decode(path.as_ref(), &found.bytes().await?);
+    Ok(Some(manifest.map(|manifest| manifest.dataset).map_err(|error| error.to_string())))
+}

@@ -1,0 +1,47 @@
+//! `Condition`: something about a stream that needs a person.
+
+/// The kinds of conditions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Concern {
+    /// The log cannot be read.
+    LogAway,
+    /// The log takes no records.
+    LogFailed,
+    /// The disk of the log has no room.
+    LogFull,
+    /// The rules for what the log keeps cannot be applied.
+    LogNotTrimmed,
+    /// The sealer in this process has failed, and is started again after a pause.
+    SealerFailing,
+    /// The sealer in this process has work, and does not get on.
+    SealerStuck,
+    /// Any sealer stops at one of the unsealed records.
+    SealingHalted,
+    /// A chunk is due, and nobody seals it.
+    RecordsUnsealed,
+    /// Records have recently fitted no table.
+    RecordsRejected,
+    /// The tables cannot be loaded, or their store cannot be read.
+    TableFailing,
+    /// Files of sealed chunks are not in the store.
+    FilesMissing,
+    /// A relay has records to send, and confirms none.
+    RelayStuck,
+    /// A consumer has records to read, and does not move.
+    ConsumerStuck,
+}
+
+/// Something that needs a person.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// Its kind.
+    pub concern: Concern,
+    /// A sentence that names the log or the dataset, and the cause.
+    pub what: String,
+}
+
+impl Concern {
+    pub(crate) fn because(self, what: String) -> Condition {
+        Condition { concern: self, what }
+    }
+}

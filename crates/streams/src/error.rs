@@ -1,0 +1,60 @@
+//! `Error`: why a call fails, with one kind for each reaction of a caller.
+
+/// The reason why a call failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// The log failed, or refused.
+    #[error(transparent)]
+    Log(#[from] rtrans::Error),
+    /// A plan is wrong, or its store failed.
+    #[error(transparent)]
+    Tables(#[from] sealer::Error),
+    /// The request cannot be read.
+    #[error("{0}")]
+    Invalid(String),
+    /// The request has more records than one append may have.
+    #[error("{0}")]
+    TooLarge(String),
+    /// The request is about another log.
+    #[error("{0}")]
+    OtherLog(String),
+    /// A plain id does not name one record any more, because records were rolled back.
+    #[error("{0}")]
+    OldId(String),
+    /// Another append had this idempotency key.
+    #[error("another append had this key")]
+    KeyReused,
+    /// There is no consumer of this name.
+    #[error("there is no consumer {0}")]
+    NoConsumer(String),
+    /// A trim is to follow the consumers, and there are none.
+    #[error("the log has no consumers, so that nothing was seen by all")]
+    NoConsumers,
+    /// A consumer has not seen the records. Only force removes them.
+    #[error("{0}")]
+    Unseen(String),
+    /// The records are sealed. Only force removes them.
+    #[error("sealed records would be removed: {0}")]
+    Sealed(String),
+    /// A plan cannot be read, so nothing may be trimmed.
+    #[error("nobody knows which records {plan} needs: {cause}")]
+    Unplanned {
+        /// The name of the plan.
+        plan: String,
+        /// Why it cannot be read.
+        cause: sealer::Error,
+    },
+    /// No dataset has this name.
+    #[error("{0}")]
+    NoDataset(String),
+    /// The work has panicked, or the program is ending.
+    #[error("the work was interrupted, by a fault of the program or by its end")]
+    Interrupted,
+}
+
+/// Runs work that may wait for disks or stores in a thread of the runtime.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::task::spawn_blocking(work).await.unwrap_or(Err(Error::Interrupted))
+}

@@ -1,0 +1,151 @@
+//! `Append`: records that a caller wants to add, and how its bytes are divided into them. Pure.
+
+use bytes::Bytes;
+use rtrans::{AppendKey, Batch, Level, TransId, TypeNo};
+use sha2::{Digest, Sha256};
+
+use crate::error::Error;
+use crate::log::record_ref::RecordRef;
+
+/// The most records of one append. Each takes memory besides its bytes until the append is written.
+pub const RECORDS_MAX: usize = 2 << 20;
+
+/// How records are to be appended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Append {
+    /// The type of all its records.
+    pub type_no: u32,
+    /// How safe the records are when the call returns.
+    pub level: Level,
+    /// The records are appended only if this is the last one.
+    pub behind: Option<RecordRef>,
+    /// How the body is divided into records.
+    pub form: Form,
+    /// The idempotency key. The same append has the same key when it is sent again.
+    pub key: Option<String>,
+    /// The records.
+    pub body: Bytes,
+}
+
+/// How a body is divided into records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Form {
+    /// The body is one record.
+    #[default]
+    Whole,
+    /// Each line is a record.
+    Lines,
+    /// Each record follows its length: 4 bytes, little-endian.
+    Frames,
+}
+
+/// The result of an append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Appended {
+    /// The id of the first record; `None` if there was none.
+    pub first: Option<TransId>,
+    /// The number of records.
+    pub records: u64,
+    /// How safe they are.
+    pub reached: Level,
+}
+
+impl Append {
+    /// Returns a durable append of one record.
+    pub fn of(body: impl Into<Bytes>) -> Append {
+        Append {
+            type_no: 0,
+            level: Level::Disk,
+            behind: None,
+            form: Form::Whole,
+            key: None,
+            body: body.into(),
+        }
+    }
+
+    /// Returns the number of its records.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the body ends within a record; [`Error::TooLarge`] beyond [`RECORDS_MAX`].
+    pub fn count(&self) -> Result<usize, Error> {
+        self.fold(0, |count, _| count + 1)
+    }
+
+    pub(crate) fn batch(&self) -> Result<Batch<'_>, Error> {
+        let batch = self.fold(Batch::new(), |batch, record| batch.push(TypeNo(self.type_no), record))?;
+        Ok(batch.level(self.level))
+    }
+
+    fn fold<'a, T>(&'a self, mut all: T, mut add: impl FnMut(T, &'a [u8]) -> T) -> Result<T, Error> {
+        let mut rest = &self.body[..];
+        let cut = match self.form {
+            Form::Whole => return Ok(add(all, rest)),
+            Form::Lines => first_line,
+            Form::Frames => first_frame,
+        };
+        for _ in 0..=RECORDS_MAX {
+            if rest.is_empty() {
+                return Ok(all);
+            }
+            let record;
+            (record, rest) =
+                cut(rest).ok_or_else(|| Error::Invalid("the body ends within a record".to_owned()))?;
+            all = add(all, record);
+        }
+        Err(Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most")))
+    }
+
+    /// Returns the digests of the idempotency key and of the content, as the log stores them.
+    pub(crate) fn digests(&self) -> Option<AppendKey> {
+        let key = Sha256::digest(self.key.as_ref()?.as_bytes());
+        let content = Sha256::new()
+            .chain_update(self.type_no.to_le_bytes())
+            .chain_update([self.form as u8])
+            .chain_update(&self.body)
+            .finalize();
+        Some(AppendKey { key: *key.first_chunk()?, digest: u32::from_le_bytes(*content.first_chunk()?) })
+    }
+}
+
+/// Returns the first line, and the rest. The last line needs no line break.
+fn first_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (line, rest) = body.split_at_checked(memchr::memchr(b'\n', body).unwrap_or(body.len()))?;
+    // Windows ends lines with a carriage return, which is white space in JSON.
+    Some((line.strip_suffix(b"\r").unwrap_or(line), rest.get(1..).unwrap_or_default()))
+}
+
+/// Returns the record after the first length, and the rest. `None` if the body ends within it.
+fn first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = body.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u32::from_le_bytes(*len)).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn records(form: Form, body: &[u8]) -> Option<Vec<Vec<u8>>> {
+        let append = Append { form, ..Append::of(body.to_vec()) };
+        append.fold(Vec::new(), |all, record| [all, vec![record.to_vec()]].concat()).ok()
+    }
+
+    #[test]
+    fn a_record_stands_behind_its_length() {
+        assert_eq!(records(Form::Frames, b"\x02\0\0\0ab\0\0\0\0").unwrap(), [&b"ab"[..], b""]);
+        assert_eq!(records(Form::Frames, b"\x02\0\0\0a"), None);
+        assert_eq!(records(Form::Frames, b"\x02\0"), None);
+    }
+
+    #[test]
+    fn a_record_stands_on_each_line() {
+        assert_eq!(records(Form::Lines, b"a\nb\r\n\nc").unwrap(), [&b"a"[..], b"b", b"", b"c"]);
+        assert_eq!(records(Form::Lines, b"").unwrap().len(), 0);
+    }
+
+    #[test]
+    fn an_append_has_a_bounded_number_of_records() {
+        let count = |lines| Append { form: Form::Lines, ..Append::of(vec![b'\n'; lines]) }.count();
+        assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
+        assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
+    }
+}

@@ -1,0 +1,81 @@
+//! The consumers that read through this process: makes them, moves them and removes them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::{Clock, locked};
+use rtrans::{Moment, Reader};
+
+use crate::error::Error;
+use crate::log::read::Start;
+use crate::log::record_ref::RecordRef;
+
+/// For consumers that have not read from this process: a rollback within this time makes a plain id ambiguous.
+const ROLLBACK_COUNTS: Duration = Duration::from_hours(1);
+
+/// The state of one log when each consumer last began to read here. A consumer's entry is locked while its
+/// position is changed, because several commits may arrive at the same time.
+#[derive(Debug, Default)]
+pub(crate) struct Readings(Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>);
+
+impl Readings {
+    fn of(&self, name: &str) -> Arc<Mutex<Option<Moment>>> {
+        Arc::clone(locked(&self.0).entry(name.to_owned()).or_default())
+    }
+
+    pub(crate) fn note(&self, name: &str, moment: Moment) {
+        *locked(&self.of(name)) = Some(moment);
+    }
+
+    /// Makes a consumer, unless there is one. Returns whether it is new.
+    pub(crate) fn join(&self, log: &Reader, name: &str, start: Start) -> Result<bool, Error> {
+        if log.consumer_status(name)?.is_some() {
+            return Ok(false);
+        }
+        // A position is never beyond the end of the log.
+        let begin = start.find(log)?.0.min(log.next_id());
+        let known = self.of(name);
+        let _turn = locked(&known);
+        match log.consumer(name) {
+            Ok(mut consumer) if consumer.is_new() => consumer.reset(begin.previous())?,
+            // Another request or another process was first.
+            Ok(_) | Err(rtrans::Error::Locked { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(true)
+    }
+
+    /// Sets the position of a consumer. `generation` says how many logs were in this one's place before.
+    pub(crate) fn commit(
+        &self,
+        (log, generation): (&Reader, u64),
+        name: &str,
+        record: RecordRef,
+        clock: &Clock,
+    ) -> Result<(), Error> {
+        // This refuses a name that is none, before it is remembered.
+        log.consumer_status(name)?;
+        let known = self.of(name);
+        let read = locked(&known);
+        let (position, _) = record.find(log)?;
+        if let (RecordRef::Id(_), Some(id)) = (record, position) {
+            if read.is_none() && generation > 0 {
+                return Err(Error::OldId(
+                    "another log is in the place of the one that this id is of".to_owned(),
+                ));
+            }
+            let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
+            log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))?;
+        }
+        Ok(log.consumer(name)?.reset(position)?)
+    }
+
+    pub(crate) fn leave(&self, log: &Reader, name: &str) -> Result<(), Error> {
+        if !log.remove_consumer(name)? {
+            return Err(Error::NoConsumer(name.to_owned()));
+        }
+        locked(&self.0).remove(name);
+        Ok(())
+    }
+}

@@ -1,0 +1,13 @@
+//! The log of a stream, and what is done with it.
+
+pub(crate) mod append;
+pub(crate) mod consumers;
+pub(crate) mod home;
+mod idempotency;
+pub(crate) mod keep;
+pub(crate) mod read;
+pub(crate) mod record_ref;
+pub(crate) mod state;
+pub(crate) mod stream_log;
+pub(crate) mod trim;
+pub(crate) mod watch;

@@ -1,0 +1,256 @@
+//! `StreamLog`: the one way of this process to a log. The log can be read at once. It is opened for writing when
+//! it first has to change, and from then on no other process can write it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwapOption;
+use host::{Clock, locked};
+use rtrans::{Level, Log, Reader};
+use tokio::sync::watch;
+
+use crate::error::{Error, blocking};
+use crate::log::append::{Append, Appended};
+use crate::log::consumers::Readings;
+use crate::log::home::Home;
+use crate::log::idempotency::Keys;
+
+#[derive(Debug)]
+pub(crate) struct StreamLog {
+    pub(crate) home: Home,
+    pub(crate) clock: Clock,
+    /// The log that is in its home now. `None` until there was one.
+    opened: ArcSwapOption<Opened>,
+    /// Held while the log or its writer is opened.
+    turn: Mutex<()>,
+    was_written: AtomicBool,
+    keys: Mutex<Keys>,
+    /// Why the last append failed, if the log is to blame.
+    pub(crate) refusal: Mutex<Option<Refusal>>,
+    pub(crate) refused: AtomicU64,
+    /// Changes with each append and each rollback of this process.
+    pub(crate) changes: watch::Sender<()>,
+}
+
+/// One log, for as long as it stays in its home.
+#[derive(Debug)]
+pub(crate) struct Opened {
+    pub(crate) reader: Reader,
+    pub(crate) writer: Option<Log>,
+    /// How many other logs were in its home before.
+    pub(crate) generation: u64,
+    pub(crate) readings: Arc<Readings>,
+}
+
+/// A failed append.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) error: rtrans::Error,
+    /// For a full disk: with so many free bytes the append would have had room.
+    pub(crate) free_bytes_min: Option<u64>,
+}
+
+impl StreamLog {
+    pub(crate) fn new(home: Home, clock: &Clock) -> StreamLog {
+        let (opened, turn, was_written, keys, refusal, refused, changes) = Default::default();
+        StreamLog { home, clock: clock.clone(), opened, turn, was_written, keys, refusal, refused, changes }
+    }
+
+    /// Returns the log that is in its home now. Somebody may have put a backup there, or the mount may be gone.
+    pub(crate) fn opened(&self) -> Result<Arc<Opened>, rtrans::Error> {
+        let known = self.opened.load_full();
+        if let Some(opened) = &known {
+            match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
+                Err(rtrans::Error::Replaced { .. }) => {}
+                // Another process writes the log now, and it can still be read.
+                Err(rtrans::Error::Locked { .. }) if opened.writer.is_some() => {
+                    return self.without_writer(opened);
+                }
+                refreshed => return refreshed.map(|()| Arc::clone(opened)),
+            }
+        }
+        let _turn = locked(&self.turn);
+        let generation = known.map_or(0, |known| known.generation + 1);
+        if let Some(newer) = self.opened.load_full().filter(|newer| newer.generation >= generation) {
+            return Ok(newer);
+        }
+        let reader = self.home.reader()?;
+        if generation > 0 {
+            tracing::warn!(log = %self.home, "another log is in its place, and is offered from now on");
+        }
+        *locked(&self.keys) = Keys::default();
+        Ok(self.put(Opened { reader, writer: None, generation, readings: Arc::default() }))
+    }
+
+    fn without_writer(&self, failed: &Arc<Opened>) -> Result<Arc<Opened>, rtrans::Error> {
+        let _turn = locked(&self.turn);
+        match self.opened.load_full().filter(|newer| !Arc::ptr_eq(newer, failed)) {
+            Some(newer) => Ok(newer),
+            None => Ok(self.put(failed.with(self.home.reader()?, None))),
+        }
+    }
+
+    fn put(&self, opened: Opened) -> Arc<Opened> {
+        let opened = Arc::new(opened);
+        self.opened.store(Some(Arc::clone(&opened)));
+        opened
+    }
+
+    /// Returns the log as it was last seen, without a look at the disk.
+    pub(crate) fn last_opened(&self) -> Option<Arc<Opened>> {
+        self.opened.load_full()
+    }
+
+    /// Like [`StreamLog::opened`], and opens the log for writing if necessary.
+    fn written(&self) -> Result<Arc<Opened>, rtrans::Error> {
+        let opened = self.opened()?;
+        if opened.is_written() {
+            return Ok(opened);
+        }
+        let _turn = locked(&self.turn);
+        let opened = self.opened.load_full().unwrap_or(opened);
+        if opened.is_written() {
+            return Ok(opened);
+        }
+        let log = self.home.writer(&self.clock)?;
+        self.was_written.store(true, Ordering::Relaxed);
+        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        Ok(self.put(opened.with(log.reader().clone(), Some(log))))
+    }
+
+    /// Returns the writer of the log. This process has only one, for producers, trims and sealers.
+    pub(crate) fn writer(&self) -> Result<Log, rtrans::Error> {
+        self.written()?.writer.clone().ok_or(rtrans::Error::Closed)
+    }
+
+    /// Returns whether this process has ever opened the log for writing.
+    pub(crate) fn was_written(&self) -> bool {
+        self.was_written.load(Ordering::Relaxed)
+    }
+
+    /// Forgets the keys of appends that were rolled back, so that they may be sent again.
+    pub(crate) fn note_rollback(&self, log: &Log) -> Result<(), rtrans::Error> {
+        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        self.changes.send_replace(());
+        Ok(())
+    }
+
+    /// Makes all records durable, and lets other processes write the log.
+    pub(crate) fn close(&self) -> Result<(), rtrans::Error> {
+        let _turn = locked(&self.turn);
+        self.opened.load().as_ref().and_then(|opened| opened.writer.clone()).map_or(Ok(()), Log::close)
+    }
+
+    /// Appends records. An append that is sent several times with one key is appended once.
+    pub(crate) async fn append(self: &Arc<Self>, append: Append) -> Result<Appended, Error> {
+        let appended = self.try_append(&append).await;
+        let refusal = match &appended {
+            Ok(_) => None,
+            Err(Error::Log(error)) if !is_of_caller(error) => {
+                // A log needs room for a new data file besides the records.
+                let needed = 2 * append.body.len() as u64 + (1 << 20);
+                let free =
+                    matches!(error, rtrans::Error::DiskFull(_)).then(|| self.home.free_bytes()).flatten();
+                Some(Refusal {
+                    error: error.clone(),
+                    free_bytes_min: free.map(|free| free.saturating_add(needed)),
+                })
+            }
+            Err(_) => {
+                self.refused.fetch_add(1, Ordering::Relaxed);
+                return appended;
+            }
+        };
+        if refusal.is_some() {
+            self.refused.fetch_add(1, Ordering::Relaxed);
+        } else if self.changes.receiver_count() > 0 {
+            self.changes.send_replace(());
+        }
+        *locked(&self.refusal) = refusal;
+        appended
+    }
+
+    async fn try_append(self: &Arc<Self>, append: &Append) -> Result<Appended, Error> {
+        let opened = self.to_append().await?;
+        let appended = self.append_to(&opened, append).await;
+        if appended.is_ok() || opened.is_written() {
+            return appended;
+        }
+        // The writer found out that it no longer owns the log, and has acknowledged nothing. So the append can be
+        // repeated with a new writer.
+        self.append_to(&self.to_append().await?, append).await
+    }
+
+    /// Returns the log for an append. Does not check its home, because the writer notices by itself if the log is
+    /// replaced.
+    async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
+        if let Some(opened) = self.last_opened().filter(|opened| opened.is_written()) {
+            return Ok(opened);
+        }
+        let log = Arc::clone(self);
+        // Opening the log may read much of it.
+        blocking(move || Ok(log.written()?)).await
+    }
+
+    async fn append_to(&self, opened: &Arc<Opened>, append: &Append) -> Result<Appended, Error> {
+        let Some(key) = append.digests() else { return opened.append(append, None).await };
+        let outcome = locked(&self.keys).attempt(key)?;
+        let (writing, own) = (Arc::clone(opened), append.clone());
+        // The append continues if the caller goes away, because the caller may send it again and wait for its
+        // outcome.
+        let written = tokio::spawn(async move {
+            outcome.get_or_try_init(|| writing.append(&own, Some(key))).await.copied()
+        });
+        let appended = written.await.unwrap_or(Err(Error::Interrupted))?;
+        if append.level != Level::Disk || appended.reached == Level::Disk {
+            return Ok(appended);
+        }
+        // The first append with this key asked for less.
+        opened.writer.as_ref().ok_or(rtrans::Error::Closed)?.sync_async().await?;
+        Ok(Appended { reached: Level::Disk, ..appended })
+    }
+}
+
+impl Opened {
+    fn with(&self, reader: Reader, writer: Option<Log>) -> Opened {
+        Opened { reader, writer, generation: self.generation, readings: Arc::clone(&self.readings) }
+    }
+
+    /// Returns whether this process can append. If another process took over the log, or the log was replaced, it
+    /// has to be opened again.
+    fn is_written(&self) -> bool {
+        let is_out = |log: &Log| {
+            matches!(log.failure(), Some(rtrans::Error::Locked { .. } | rtrans::Error::Replaced { .. }))
+        };
+        self.writer.as_ref().is_some_and(|log| !is_out(log))
+    }
+
+    async fn append(&self, append: &Append, key: Option<rtrans::AppendKey>) -> Result<Appended, Error> {
+        let log = self.writer.as_ref().ok_or(rtrans::Error::Closed)?;
+        let mut batch = append.batch()?;
+        if let Some(behind) = append.behind {
+            let (last, rollback) = behind.find(&self.reader)?;
+            rollback.map_or(Ok(()), Err)?;
+            // 0 stands for a log that never had a record. The log itself also accepts it after a trim of all.
+            if let Some(found) = self.reader.first_id().previous().filter(|_| last.is_none()) {
+                return Err(rtrans::Error::Conflict {
+                    expected: None,
+                    found: self.reader.last().or(Some(found)),
+                }
+                .into());
+            }
+            batch = batch.expect_last(last);
+        }
+        if let Some(key) = key {
+            batch = batch.key(key);
+        }
+        let appended = log.enqueue(&batch).await?.await?;
+        Ok(Appended { first: appended.first, records: appended.count, reached: appended.reached })
+    }
+}
+
+/// Returns whether an append failed because of what it asked for, or because too many came at once.
+fn is_of_caller(error: &rtrans::Error) -> bool {
+    use rtrans::Error::{Conflict, Full, RolledBack, TooLarge, Unsupported};
+    matches!(error, Conflict { .. } | Full { .. } | RolledBack { .. } | TooLarge { .. } | Unsupported { .. })
+}

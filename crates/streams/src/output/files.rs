@@ -1,0 +1,44 @@
+//! `FileCheck`: asks a store for the files of its chunks, a few at a time.
+
+use std::collections::BTreeSet;
+
+use sealer::{Error, Manifest, Store};
+
+/// How many chunks one check covers in a directory. In a bucket each file costs a request, so it covers one.
+const CHUNKS_IN_DIRECTORY: usize = 256;
+
+/// The most files that are remembered as missing. All of them are asked for again at each check.
+const MISSING_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct FileCheck {
+    /// How many chunks were checked. They take turns.
+    checked: usize,
+    missing: BTreeSet<String>,
+}
+
+impl FileCheck {
+    /// Returns the names of files that are missing, or shorter than their manifest says.
+    pub(crate) fn check(&mut self, store: &Store, chunks: &[Manifest]) -> Result<Vec<String>, Error> {
+        let count = if store.url().starts_with("file:") { CHUNKS_IN_DIRECTORY } else { 1 }.min(chunks.len());
+        let has_missing = |chunk: &&Manifest| self.missing.iter().any(|name| name.starts_with(&chunk.path));
+        let next = chunks.iter().cycle().skip(self.checked % chunks.len().max(1)).take(count);
+        // A rule of the bucket that removes old objects takes the first chunk first.
+        let due: Vec<&Manifest> =
+            chunks.iter().filter(has_missing).chain(chunks.first()).chain(next).collect();
+        let mut missing = BTreeSet::new();
+        for chunk in due {
+            for (file, entry) in &chunk.files {
+                let name = chunk.object_name(file);
+                match store.place().get_part(&name, entry.bytes.saturating_sub(1)..entry.bytes) {
+                    Ok(Some(_)) => {}
+                    Ok(None) | Err(Error::Damaged { .. }) => drop(missing.insert(name)),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        self.checked += count;
+        self.missing = missing.into_iter().take(MISSING_MAX).collect();
+        Ok(self.missing.iter().cloned().collect())
+    }
+}

@@ -1,0 +1,321 @@
+//! `Output`: the dataset that one plan makes of a stream: its chain of manifests, its unsealed head, and its sealer
+//! if that runs here.
+
+mod files;
+mod sealing;
+mod seen;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chunk_store::{Role, register};
+use host::locked;
+use rtrans::{Reader, TransId};
+use sealer::{Dataset, LiveTables, Manifest, Misfits, Plan, Scratch, Store};
+
+use crate::condition::Condition;
+use crate::error::Error;
+use crate::log::stream_log::StreamLog;
+use crate::output::files::FileCheck;
+use crate::output::sealing::Running;
+pub(crate) use crate::output::sealing::Turn;
+use crate::output::seen::Seen;
+
+/// How often a bucket is asked for new manifests if nothing here suggests that there are some. A directory is
+/// asked at each look.
+const REFRESH_EVERY: Duration = Duration::from_mins(1);
+
+/// If the tables need the store, and it has been silent for so long, queries fail at once. Each would take a
+/// thread while it waits.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// Where a plan comes from, and who hears of its sealing. The methods may block the thread.
+pub trait PlanSource: fmt::Debug + Send + Sync {
+    /// Returns the plan as it is now.
+    ///
+    /// # Errors
+    /// [`sealer::Error::Plan`].
+    fn plan(&self) -> Result<Plan, sealer::Error>;
+
+    /// Opens the store of the plan.
+    ///
+    /// # Errors
+    /// Those of [`Store::open`].
+    fn store(&self, plan: &Plan) -> Result<Store, sealer::Error>;
+
+    /// Returns whether the store is known to refuse a second write of a name. Otherwise the sealer tries that
+    /// before the first chunk.
+    fn is_store_trusted(&self) -> bool {
+        false
+    }
+
+    /// Hears what the sealer has done.
+    fn report(&self, event: Event<'_>);
+}
+
+/// What a sealer has done.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// It has begun, with this plan.
+    Began(&'a Plan),
+    /// It has sealed a chunk, and rejected some of its records.
+    Sealed(&'a Manifest, Option<&'a Misfits>),
+    /// Another sealer has published a chunk first.
+    Overtaken,
+    /// Unsealed records name no block.
+    Unplaced(&'a Misfits),
+    /// A step has failed for a new reason that may pass, and is repeated.
+    Retrying(&'a sealer::Error),
+    /// It has failed, and begins again after this time.
+    Failed(&'a sealer::Error, Duration),
+}
+
+/// Whether a dataset is sealed in this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sealing {
+    /// Another process seals it, or none does.
+    Elsewhere,
+    /// It is sealed here. A first chunk with mostly rejected records is refused.
+    Here,
+    /// It is sealed here, whatever the first chunk looks like.
+    Forced,
+}
+
+/// How a stream becomes a dataset.
+#[derive(Clone, Debug)]
+pub struct OutputSettings {
+    /// The name of the plan, such as the path of its file. An output with the same name stays the same one.
+    pub name: String,
+    /// Where the plan comes from.
+    pub source: Arc<dyn PlanSource>,
+    /// Whether it is sealed here.
+    pub sealing: Sealing,
+}
+
+/// The records that wait for a sealer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// The name of the dataset.
+    pub dataset: String,
+    /// How many records wait.
+    pub records: u64,
+    /// How long the first of them has waited.
+    pub waits: Duration,
+    /// How many records of the dataset fit no table.
+    pub rejected: u64,
+}
+
+/// The dataset that one plan makes of a stream. Its methods block the thread.
+#[derive(Debug)]
+pub struct Output {
+    log: Arc<StreamLog>,
+    scratch: Scratch,
+    settings: Mutex<OutputSettings>,
+    /// The plan that the tables and the sealer both use. `None` until it could be read.
+    plan: Mutex<Option<Arc<Plan>>>,
+    /// Locked while the store is opened, which takes no request.
+    tables: Mutex<Option<Arc<Tables>>>,
+    /// Locked for a whole step of the sealer.
+    sealer: Mutex<Running>,
+    /// Locked while the store is asked for files.
+    files: Mutex<FileCheck>,
+    seen: Mutex<Seen>,
+}
+
+/// The tables of one plan and one log.
+#[derive(Debug)]
+struct Tables {
+    plan: Arc<Plan>,
+    store: Store,
+    /// Says which of the logs that were in the stream's home they belong to.
+    generation: u64,
+    live: LiveTables,
+}
+
+impl Output {
+    pub(crate) fn new(log: &Arc<StreamLog>, scratch: &Scratch, settings: OutputSettings) -> Output {
+        let (plan, tables, sealer, files, seen) = Default::default();
+        Output {
+            log: Arc::clone(log),
+            scratch: scratch.clone(),
+            settings: Mutex::new(settings),
+            plan,
+            tables,
+            sealer,
+            files,
+            seen,
+        }
+    }
+
+    /// Returns its settings.
+    pub fn settings(&self) -> OutputSettings {
+        locked(&self.settings).clone()
+    }
+
+    /// Takes other settings, and reads the plan again. A plan that has not changed interrupts nothing.
+    pub(crate) fn configure(&self, settings: OutputSettings) {
+        *locked(&self.settings) = settings;
+        // The plan before stays, and an output without one reports that.
+        let _reported = self.read_plan();
+    }
+
+    fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
+        let read = self.settings().source.plan()?;
+        let mut plan = locked(&self.plan);
+        plan.take_if(|known| **known != read);
+        Ok(Arc::clone(plan.get_or_insert_with(|| Arc::new(read))))
+    }
+
+    /// Returns the plan in use.
+    ///
+    /// # Errors
+    /// If it has never been readable.
+    pub fn plan(&self) -> Result<Arc<Plan>, sealer::Error> {
+        self.known_plan().map_or_else(|| self.read_plan(), Ok)
+    }
+
+    /// Returns the plan in use, without an attempt to read it.
+    pub fn known_plan(&self) -> Option<Arc<Plan>> {
+        locked(&self.plan).clone()
+    }
+
+    /// Makes the plan's sealer a consumer of the log, wherever it runs.
+    pub(crate) fn register(&self, log: &Reader) -> Result<(), Error> {
+        let plan = self.plan().map_err(|cause| Error::Unplanned { plan: self.settings().name, cause })?;
+        Ok(register(log, &plan.consumer, Role::Sealer)?)
+    }
+
+    fn tables(&self) -> Result<(Arc<Tables>, Reader), sealer::Error> {
+        let (plan, opened) = (self.plan()?, self.log.opened()?);
+        let mut known = locked(&self.tables);
+        known.take_if(|tables| !Arc::ptr_eq(&tables.plan, &plan) || tables.generation != opened.generation);
+        let tables = if let Some(tables) = &*known {
+            Arc::clone(tables)
+        } else {
+            let store = self.settings().source.store(&plan)?;
+            let live = LiveTables::new(Plan::clone(&plan), &store, &self.scratch, &self.log.clock);
+            Arc::clone(known.insert(Arc::new(Tables { plan, store, generation: opened.generation, live })))
+        };
+        Ok((tables, opened.reader.clone()))
+    }
+
+    /// Returns the plan in use, its store, and the log.
+    ///
+    /// # Errors
+    /// If one of them cannot be opened.
+    pub fn parts(&self) -> Result<(Arc<Plan>, Store, Reader), sealer::Error> {
+        self.tables().map(|(tables, log)| (Arc::clone(&tables.plan), tables.store.clone(), log))
+    }
+
+    /// Returns the tables with every record that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// Those of [`LiveTables::snapshot`].
+    pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
+        let (tables, log) = self.tables()?;
+        let is_silent = locked(&self.seen)
+            .asked_since
+            .is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX);
+        if is_silent && tables.live.outlook(&log).is_none() {
+            let what = format!(
+                "the manifests of {} are not read yet: the store is slow, or does not answer",
+                tables.store.url()
+            );
+            return Err(sealer::Error::Store { what, is_transient: true });
+        }
+        let snapshot = tables.live.snapshot(&log);
+        locked(&self.seen).load_failure = snapshot.as_ref().err().cloned();
+        snapshot
+    }
+
+    /// Returns the names of the tables: those of the plan, and those of earlier plans if the store was read.
+    pub(crate) fn table_names(&self) -> Result<Vec<String>, sealer::Error> {
+        let plan = self.plan()?;
+        let planned =
+            plan.tables.iter().filter_map(|table| table.file.strip_suffix(".parquet")).chain(["_rejected"]);
+        let mut names: BTreeSet<String> = planned.map(str::to_owned).collect();
+        if let Some(outlook) = self.tables().ok().and_then(|(tables, log)| tables.live.outlook(&log)) {
+            names.extend(outlook.dataset.all_tables().map(str::to_owned));
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    /// Reads what is new in the store if there is a reason to, prepares the head, and notes what needs care.
+    pub fn look(&self) {
+        let looked = self.tables().and_then(|(tables, log)| self.look_at(&tables, &log));
+        locked(&self.seen).failure = looked.err();
+    }
+
+    fn look_at(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
+        let Tables { plan, store, live, .. } = tables;
+        let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
+        let is_known = live
+            .outlook(log)
+            .is_some_and(|outlook| outlook.first_unsealed.is_none_or(|first| Some(first) > sealed));
+        let (is_well, refreshed_at, is_sealing) = {
+            let seen = locked(&self.seen);
+            (
+                seen.failure.is_none() && seen.missing.is_empty(),
+                seen.refreshed_at,
+                seen.is_sealing(self.now()),
+            )
+        };
+        let is_recent = refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < REFRESH_EVERY);
+        let mut refreshed = Ok(());
+        if !(is_known && is_well && is_recent) || store.url().starts_with("file:") {
+            locked(&self.seen).asked_since = Some(self.now());
+            refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
+            let mut seen = locked(&self.seen);
+            (seen.asked_since, seen.refreshed_at) = (None, Some(self.now()));
+        }
+        // New chunks show what is rejected, so the records need not be read twice. A sealer may trim the records
+        // meanwhile, and a failure that lasts also fails the next snapshot.
+        let _left_to_snapshots = if is_sealing { live.merge(log) } else { live.tend(log) };
+        if locked(&self.seen).load_failure.is_some() {
+            drop(self.snapshot());
+        }
+        let is_elsewhere = self.settings().sealing == Sealing::Elsewhere;
+        let due = is_elsewhere.then(|| (live.is_due(log), unsealed_bytes(plan, log, sealed)));
+        let outlook = live.outlook(log);
+        locked(&self.seen).note(outlook.as_ref(), due, self.now());
+        refreshed
+    }
+
+    fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
+        let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
+        let missing = locked(&self.files).check(&tables.store, outlook.dataset.chunks())?;
+        locked(&self.seen).missing = missing;
+        Ok(())
+    }
+
+    /// Returns why the sealer in this process has failed, while it waits to begin again.
+    pub fn sealer_failure(&self) -> Option<sealer::Error> {
+        locked(&self.seen).sealer_failure.clone()
+    }
+
+    pub(crate) fn rejected(&self) -> u64 {
+        locked(&self.seen).rejected.unwrap_or(0)
+    }
+
+    /// Returns what needs care, as far as the last looks and steps have shown it. It waits for nothing.
+    pub(crate) fn conditions(&self) -> Vec<Condition> {
+        let (settings, plan) = (self.settings(), self.known_plan());
+        let dataset = plan.as_ref().map_or(settings.name.as_str(), |plan| &plan.dataset);
+        locked(&self.seen).conditions(dataset, settings.sealing, self.now())
+    }
+
+    fn now(&self) -> Duration {
+        self.log.clock.monotonic()
+    }
+}
+
+/// Estimates the size of the next chunk from its first record.
+fn unsealed_bytes(plan: &Plan, log: &Reader, sealed: Option<TransId>) -> u64 {
+    let first = TransId::after(sealed).max(log.first_id());
+    let records = log.next_id().get().saturating_sub(first.get()).min(plan.cut.records.unwrap_or(u64::MAX));
+    let each =
+        (records > 0).then(|| log.read(first).ok()?).flatten().map_or(0, |record| record.bytes.len() as u64);
+    records.saturating_mul(each).min(plan.cut.bytes)
+}

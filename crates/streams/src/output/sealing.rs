@@ -1,0 +1,152 @@
+//! The sealer of an output: takes one step at a time, and begins again after a failure.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use host::locked;
+use rtrans::TransId;
+use sealer::{Error, Plan, Sealer, Source, Step};
+
+use crate::log::stream_log::Opened;
+use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
+
+/// The pause before a failed sealer begins again. It doubles with each further failure.
+const PAUSE: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_mins(1);
+
+/// How often a sealer with unsealed records asks the store although no chunk is due. Another machine may have
+/// sealed them.
+const STEP_EVERY: Duration = Duration::from_mins(1);
+
+/// When the next step is worth taking.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// At once: a chunk was sealed, and there may be another.
+    Now,
+    /// When the log has changed, or some time has passed.
+    Soon,
+    /// After this pause.
+    After(Duration),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Running {
+    sealer: Option<Started>,
+    last_pause: Option<Duration>,
+    /// The first of the unplaced records that were last reported.
+    unplaced: Option<TransId>,
+}
+
+/// A sealer, and what it was started with.
+#[derive(Debug)]
+struct Started {
+    sealer: Sealer,
+    tables: Arc<Tables>,
+    opened: Weak<Opened>,
+    sealing: Sealing,
+    /// When it last took a step, and whether records waited then.
+    stepped: Option<(Duration, bool)>,
+}
+
+impl Output {
+    /// Seals the next chunk, if one is due and the dataset is sealed here.
+    ///
+    /// # Errors
+    /// Those of [`Sealer::step`]. After any error the call can be repeated.
+    pub fn seal(&self) -> Result<Option<Step>, Error> {
+        let mut running = locked(&self.sealer);
+        let sealing = self.settings().sealing;
+        if sealing == Sealing::Elsewhere {
+            *running = Running::default();
+            return Ok(None);
+        }
+        let Running { sealer, unplaced, .. } = &mut *running;
+        let (tables, log) = self.tables()?;
+        let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
+        sealer.take_if(|old| {
+            !Arc::ptr_eq(&old.tables, &tables) || !old.opened.ptr_eq(&opened) || old.sealing != sealing
+        });
+        let started = match sealer {
+            Some(started) => started,
+            none => none.insert(self.start(tables, sealing)?),
+        };
+        let is_recent = started
+            .stepped
+            .is_some_and(|(at, has_waiting)| !has_waiting || self.now().saturating_sub(at) < STEP_EVERY);
+        let mut step = None;
+        if started.sealer.is_due() || !is_recent {
+            let plan = &started.tables.plan;
+            let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
+            let bytes = unsealed_bytes(plan, &log, sealed);
+            locked(&self.seen).work.get_or_insert((self.now(), bytes));
+            started.stepped = None;
+            let done = started.sealer.step()?;
+            started.stepped = Some((self.now(), done != Step::Waiting { records: 0 }));
+            step = Some(done);
+        }
+        let source = self.settings().source;
+        match &step {
+            Some(Step::Sealed(chunk)) => source.report(Event::Sealed(chunk, started.sealer.rejected())),
+            Some(Step::Overtaken) => source.report(Event::Overtaken),
+            _ => {
+                let misfits = started.sealer.unplaced();
+                if let Some(misfits) = misfits.filter(|misfits| Some(misfits.first) != *unplaced) {
+                    source.report(Event::Unplaced(misfits));
+                }
+                *unplaced = misfits.map(|misfits| misfits.first);
+            }
+        }
+        locked(&self.seen).note_step(step.as_ref(), started.sealer.rejected(), self.now());
+        Ok(step)
+    }
+
+    fn start(&self, tables: Arc<Tables>, sealing: Sealing) -> Result<Started, Error> {
+        let plan = Plan::clone(&tables.plan);
+        let writer = plan.needs_writer().then(|| self.log.writer()).transpose()?;
+        let opened = self.log.opened()?;
+        let source = writer.map_or_else(|| Source::Reader(opened.reader.clone()), Source::Writer);
+        let mut sealer = Sealer::open_on(plan, source, &tables.store, &self.log.clock)?;
+        let source = self.settings().source;
+        if sealing != Sealing::Forced {
+            sealer = sealer.questioning_first_chunk();
+        }
+        if source.is_store_trusted() {
+            sealer = sealer.trusting_store();
+        }
+        source.report(Event::Began(&tables.plan));
+        Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, stepped: None })
+    }
+
+    /// Seals, deals with a failure, and returns when to do it again.
+    pub(crate) fn take_turn(&self) -> Turn {
+        // Somebody may have mended the plan, as the message of the failure advised.
+        if self.sealer_failure().is_some() {
+            drop(self.read_plan());
+        }
+        let error = match self.seal() {
+            Ok(step) => {
+                locked(&self.sealer).last_pause = None;
+                return if matches!(step, Some(Step::Sealed(_) | Step::Overtaken)) {
+                    Turn::Now
+                } else {
+                    Turn::Soon
+                };
+            }
+            Err(error) => error,
+        };
+        let (source, mut running) = (self.settings().source, locked(&self.sealer));
+        if running.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
+            let before = locked(&self.seen).retrying.replace(error.clone());
+            if before.is_none_or(|before| before.to_string() != error.to_string()) {
+                source.report(Event::Retrying(&error));
+            }
+            return Turn::After(Duration::from_secs(1));
+        }
+        let pause = running.last_pause.map_or(PAUSE, |last| (2 * last).min(PAUSE_MAX));
+        *running = Running { last_pause: Some(pause), ..Running::default() };
+        source.report(Event::Failed(&error, pause));
+        let mut seen = locked(&self.seen);
+        (seen.sealer_failure, seen.work, seen.retrying) = (Some(error), None, None);
+        Turn::After(pause)
+    }
+}

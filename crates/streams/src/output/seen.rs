@@ -1,0 +1,156 @@
+//! `Seen`: what the looks at a dataset and the steps of its sealer have shown, and the conditions that follow from
+//! it. Pure.
+
+use std::time::Duration;
+
+use quantity::counted;
+use rtrans::TransId;
+use sealer::{Error, Halt, Misfits, Outlook, Step};
+
+use crate::condition::{Concern, Condition};
+use crate::output::Sealing;
+
+/// How long a chunk may be due, plus the time for its bytes at the lowest speed, and how long a store may be silent.
+const PATIENCE: Duration = Duration::from_secs(8);
+const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
+
+/// How long rejected records are a condition after the last of them.
+const REJECTED_FOR: Duration = Duration::from_mins(10);
+
+/// All times are those of a clock that never jumps.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// Why the last look failed, and the last snapshot.
+    pub(super) failure: Option<Error>,
+    pub(super) load_failure: Option<Error>,
+    /// Whether a snapshot can be taken without the store.
+    is_joined: bool,
+    /// Set while a look waits for the store.
+    pub(super) asked_since: Option<Duration>,
+    pub(super) refreshed_at: Option<Duration>,
+    pub(super) missing: Vec<String>,
+    pub(super) rejected: Option<u64>,
+    /// When a record was last seen to be rejected, and why one of the last was.
+    rejected_at: Option<Duration>,
+    reason: Option<String>,
+    halt: Option<Halt>,
+    /// Since when a chunk has been due, and about how large it is.
+    pub(super) work: Option<(Duration, u64)>,
+    first_unsealed: Option<TransId>,
+    sealed_at: Option<Duration>,
+    /// Why the sealer's last step failed: for a reason that may pass, or for another one.
+    pub(super) retrying: Option<Error>,
+    pub(super) sealer_failure: Option<Error>,
+}
+
+impl Seen {
+    /// Takes the result of a look. For a dataset that is sealed elsewhere, `due` says whether a chunk is due, and
+    /// about how large it is.
+    pub(super) fn note(&mut self, outlook: Option<&Outlook>, due: Option<(bool, u64)>, now: Duration) {
+        self.is_joined = outlook.is_some();
+        self.halt = outlook.and_then(|outlook| outlook.halt.clone());
+        let first_unsealed = outlook.and_then(|outlook| outlook.first_unsealed);
+        if let Some((is_due, bytes)) = due {
+            let known = self.work.filter(|_| first_unsealed == self.first_unsealed);
+            self.work = is_due.then(|| known.unwrap_or((now, bytes)));
+            (self.retrying, self.sealer_failure) = (None, None);
+        }
+        self.first_unsealed = first_unsealed;
+        let Some(outlook) = outlook else { return };
+        let rejected = outlook.dataset.rejected();
+        // Records that were sealed before this process began are no news.
+        if self.rejected.replace(rejected).map_or(outlook.misfits.is_some(), |before| rejected > before) {
+            self.note_rejected(outlook.misfits.as_ref(), now);
+        }
+        self.rejected_at.take_if(|_| rejected == 0);
+    }
+
+    /// Takes the result of a step of the sealer, or that none was due.
+    pub(super) fn note_step(&mut self, step: Option<&Step>, rejected: Option<&Misfits>, now: Duration) {
+        (self.work, self.retrying, self.sealer_failure) = (None, None, None);
+        if let Some(Step::Sealed(_)) = step {
+            self.sealed_at = Some(now);
+            if let Some(misfits) = rejected {
+                self.reason = Some(reason(misfits));
+            }
+        }
+    }
+
+    fn note_rejected(&mut self, misfits: Option<&Misfits>, now: Duration) {
+        self.rejected_at = Some(now);
+        self.reason = misfits.map(reason).or(self.reason.take());
+    }
+
+    /// Returns whether the sealer in this process has just sealed a chunk.
+    pub(super) fn is_sealing(&self, now: Duration) -> bool {
+        self.sealed_at.is_some_and(|at| now.saturating_sub(at) < PATIENCE)
+    }
+
+    pub(super) fn conditions(&self, dataset: &str, sealing: Sealing, now: Duration) -> Vec<Condition> {
+        let mut conditions = Vec::from_iter(self.of_sealer(dataset, sealing, now));
+        let is_silent = self.asked_since.is_some_and(|since| now.saturating_sub(since) > PATIENCE);
+        // An outage of the store does no harm as long as the log has all that the known chunks lack.
+        let failure = self.failure.as_ref().filter(|error| !self.is_joined || !error.is_transient());
+        let failure = failure.or(self.load_failure.as_ref()).map(ToString::to_string);
+        let failure = failure
+            .or_else(|| (is_silent && !self.is_joined).then(|| "the store does not answer".to_owned()));
+        let is_told =
+            |why: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *why);
+        if let Some(why) = failure.filter(|why| !is_told(why) || self.refreshed_at.is_some()) {
+            conditions.push(
+                Concern::TableFailing.because(format!("the tables of {dataset} cannot be read: {why}")),
+            );
+        }
+        if !self.missing.is_empty() {
+            let what = format!(
+                "files of {dataset} are not in its store, or are cut short: {}",
+                self.missing.join(", ")
+            );
+            conditions.push(Concern::FilesMissing.because(what));
+        }
+        if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTED_FOR) {
+            let records = counted(self.rejected.unwrap_or(0), "record");
+            let why = self.reason.as_ref().map(|reason| format!(", such as {reason}")).unwrap_or_default();
+            conditions.push(
+                Concern::RecordsRejected.because(format!("{records} of {dataset} fitted no table{why}")),
+            );
+        }
+        conditions
+    }
+
+    fn of_sealer(&self, dataset: &str, sealing: Sealing, now: Duration) -> Option<Condition> {
+        if let Some(error) = &self.sealer_failure {
+            return Some(
+                Concern::SealerFailing.because(format!("the sealer of {dataset} has failed: {error}")),
+            );
+        }
+        if let Some(halt) = &self.halt {
+            return Some(
+                Concern::SealingHalted.because(format!("{dataset} cannot be sealed beyond a record: {halt}")),
+            );
+        }
+        let (since, bytes) = self.work?;
+        let time = if self.retrying.is_some() {
+            Duration::ZERO
+        } else {
+            Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+        };
+        if now.saturating_sub(since) < PATIENCE + time {
+            return None;
+        }
+        Some(if sealing == Sealing::Elsewhere {
+            Concern::RecordsUnsealed
+                .because(format!("records of {dataset} pile up: a chunk is due, and no sealer makes it"))
+        } else {
+            let why = self
+                .retrying
+                .as_ref()
+                .map_or_else(|| "its store is slow, or does not answer".to_owned(), Error::to_string);
+            Concern::SealerStuck.because(format!("the sealer of {dataset} does not get on: {why}"))
+        })
+    }
+}
+
+fn reason(misfits: &Misfits) -> String {
+    format!("record {} ({})", misfits.first, misfits.reason)
+}
