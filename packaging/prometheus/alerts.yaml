@@ -82,6 +82,71 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations: {code: table_failing, summary: "The tables of a log on {{ $labels.instance }} cannot be read"}
+      - alert: LogholdSealerStuck
+        expr: loghold_condition{code="sealer_stuck"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: sealer_stuck, summary: "A sealer on {{ $labels.instance }} has work, and does not get on"}
+      - alert: LogholdSealingHalted
+        expr: loghold_condition{code="sealing_halted"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: sealing_halted, summary: "A record on {{ $labels.instance }} keeps a dataset from being sealed"}
+      - alert: LogholdRecordsUnsealed
+        expr: loghold_condition{code="records_unsealed"} > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations: {code: records_unsealed, summary: "Records pile up on {{ $labels.instance }}, and nobody seals them"}
+      - alert: LogholdRecordsRejected
+        expr: loghold_condition{code="records_rejected"} > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations: {code: records_rejected, summary: "Records on {{ $labels.instance }} fit no table"}
+      - alert: LogholdFilesMissing
+        expr: loghold_condition{code="files_missing"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations: {code: files_missing, summary: "Files of a dataset of {{ $labels.instance }} are missing in its store"}
+      - alert: LogholdRelayStuck
+        expr: loghold_condition{code="relay_stuck"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: relay_stuck, summary: "Records of {{ $labels.instance }} are not copied to other machines"}
+      - alert: LogholdConsumerStuck
+        expr: loghold_condition{code="consumer_stuck"} > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: consumer_stuck, summary: "A consumer on {{ $labels.instance }} does not move on"}
+      - alert: LogholdFollowerStuck
+        expr: loghold_condition{code="follower_stuck"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: follower_stuck, summary: "A follower on {{ $labels.instance }} gets no new chunks"}
+      - alert: LogholdSettingsRefused
+        expr: loghold_condition{code="settings_refused"} > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations: {code: settings_refused, summary: "{{ $labels.instance }} runs with earlier settings than its files have"}
+      - alert: LogholdConsumerLags
+        expr: loghold_log_consumer_wait_seconds > 6 * 3600
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: consumer_lags, summary: "The consumer {{ $labels.consumer }} on {{ $labels.instance }} is six hours behind"}
+      - alert: LogholdLogFillsUp
+        expr: predict_linear(loghold_log_disk_free_bytes[6h], 86400) < 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations: {code: log_fills, summary: "The disk of the log on {{ $labels.instance }} is full within a day"}
+      - alert: LogholdAppendsRefused
+        expr: rate(loghold_log_appends_refused_total[5m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: appends_refused, summary: "{{ $labels.instance }} keeps refusing appends"}
+      - alert: LogholdQueriesFail
+        expr: rate(loghold_s3_answers_total{status="5xx"}[5m]) > 0 or rate(loghold_catalog_answers_total{status="5xx"}[5m]) > 0
+        for: 10m
+        labels: {severity: page}
+        annotations: {code: queries_fail, summary: "{{ $labels.instance }} keeps answering engines with errors"}
       - alert: LogholdLogNotTrimmed
         expr: loghold_condition{code="log_not_trimmed"} > 0
         for: 1h

@@ -154,6 +154,14 @@ def test_a_disk_that_is_not_mounted_at_the_start_is_away_and_its_chunks_are_not_
         until(lambda: operator.open("/readyz").status == 200, "the chunks to be known")
         assert len(operator.ask("/v1/chunks")["chunks"]) == CHUNKS
         assert sorted(path.name for path in (point / "hold").glob("dataset_id=*/*")) == there
+        # The disk is detached under the running daemon, and comes back.
+        subprocess.run(["umount", "--lazy", point], check=True)
+        try:
+            expect(hold, operator, "disk_away")
+            assert not any(str(point) in str(chunk) for chunk in operator.ask("/v1/chunks")["chunks"])
+        finally:
+            subprocess.run(["mount", "-o", "loop", image, point], check=True)
+        expect(hold, operator)
         assert serving.stop().code == 0
     # A new disk at the same place starts empty.
     subprocess.run(["mkfs.ext4", "-q", "-F", image], check=True)

@@ -79,6 +79,7 @@ def test_a_log_without_room_is_told_until_there_is_some(disk, served, binary):
     expect(hold, operator, "log_full")
     assert operator.metrics()[("loghold_log_records_total",)] == appended, "what was refused was not appended"
     filler.unlink()
+    expect(hold, operator)
     assert operator.open("/v1/log/records", "POST", b"there is room").status == 201
     expect(hold, operator)
 

@@ -13,6 +13,7 @@ from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
 from hold import Hold, until
+from served_log import ServedLog
 from test_operators import Operator
 from test_serve import Serving
 
@@ -31,11 +32,13 @@ def dashboard():
 
 @pytest.fixture
 def told(binary, place):
-    """Returns the metrics of a daemon that serves a bucket and is in a fleet, by name and label."""
+    """Returns the metrics of a daemon that serves a bucket and a log and is in a fleet, by name and label."""
     (place / "files").mkdir()
     (place / "store").mkdir()
+    log = ServedLog(binary, place)
     hold, fleet = Hold(binary, place / "data", {"LOGHOLD_WORKER": "one"}), f"file://{place}/store"
-    serving = Serving(hold, None, "--http", "0", "--bucket", f"here={place}/files", "--fleet", fleet)
+    serving = Serving(hold, None, "--http", "0", "--bucket", f"here={place}/files", "--fleet", fleet, "--log", log.directory, "--plan", log.plan())
+    log.append([b"this makes the daemon the writer"])
     operator, planner = Operator(serving), hold.start("fleet", "run", "--fleet", fleet, "--every", "1s")
     try:
         until(lambda: any(name == "loghold_fleet_workers" for name, *_ in operator.metrics()), "it knows what the planner saw")

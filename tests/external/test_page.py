@@ -4,6 +4,7 @@ import json
 import pathlib
 import re
 import shutil
+import signal
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -89,6 +90,13 @@ def test_the_page_tells_what_happens_and_goes_on_after_a_restart(browser, story,
     expect(page.locator("#missing tbody")).to_contain_text("No such file")
     assert page.title() == "! Loghold"
 
+    serving.running.signal(signal.SIGSTOP)
+    try:
+        expect(page.locator("#connection")).to_contain_text("no connection", timeout=15_000)
+    finally:
+        serving.running.signal(signal.SIGCONT)
+    expect(page.locator("#connection")).to_have_text("live")
+
     port = serving.told["http"].rsplit(":", 1)[1]
     serving.stop()
     expect(page.locator("#connection")).to_contain_text("no connection")
@@ -155,6 +163,6 @@ def test_a_band_of_a_hundred_thousand_ranges_is_drawn_at_once(browser, story):
 
 
 def test_each_file_of_the_page_is_in_the_program():
-    root = pathlib.Path(__file__).parents[2] / "crates/loghold/src/commands/serve/api"
+    root = pathlib.Path(__file__).parents[2] / "crates/loghold/src/server/http"
     there = {path.name for path in (root / "page").iterdir()} - {"jsconfig.json"}
     assert there == set(re.findall(r"page/([\w.]+)", (root / "page.rs").read_text()))

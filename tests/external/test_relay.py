@@ -19,6 +19,8 @@ from hold import Hold, environment, number_of, until
 from log_program import LogProgram
 from machines import some_machines
 from servers import free_port, is_answering
+from test_operators import Operator
+from test_serve import Serving
 
 # An election takes up to nine seconds, and longer on a busy machine.
 ELECTION_SECONDS = 90
@@ -321,6 +323,11 @@ def test_a_machine_that_wakes_after_a_takeover_adds_no_record(one, machines, pla
     writer.put(b"lost\n")
     assert writer.ended() != 0, "it went on, and no other machine would have had its records"
     assert "take-over" in log("front", "append", stdin="lost\n", code=1).stderr
+    serving = Serving(hold, None, "--http", "0", "--log", place / "front")
+    operator = Operator(serving)
+    assert "take-over" in operator.open("/v1/log/records", "POST", "lost").read().decode()
+    until(lambda: "log_failed" in [one["code"] for one in operator.ask("/v1/status")["troubles"]], "the daemon tells it")
+    assert serving.stop().code == 0
     assert records_of(hold, place / "third") == numbered("record", 1, 10) + numbered("new", 11, 12)
     log("front", "truncate", "--after", 10)
     start("front", "replica", *words)

@@ -1,0 +1,123 @@
+"""Trino reads the tables of a daemon. It is large and slow to start, so only `cargo xtask prove` runs these tests."""
+
+import datetime
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import typing
+import urllib.request
+from collections.abc import Iterator
+
+import pytest
+
+from hold import environment, number_of, until
+from servers import free_port
+from streaming import Streaming, streaming  # noqa: F401 - a fixture
+from test_catalog import network  # noqa: F401 - a fixture
+
+# How many appends are each followed by a query. The tests do not run without this number.
+ROUNDS = number_of("LOGHOLD_TRINO_ROUNDS", 0)
+__test__ = ROUNDS > 0
+
+SERVER = """coordinator=true
+node-scheduler.include-coordinator=true
+node.environment=test
+node.internal-address=127.0.0.1
+node.data-dir={place}
+plugin.dir={place}/plugin
+catalog.config-dir={place}/catalog
+http-server.http.port={port}
+http-server.log.enabled=false
+discovery.uri=http://127.0.0.1:{port}
+"""
+
+# These are the settings that the manual shows.
+CATALOG = """connector.name=iceberg
+iceberg.catalog.type=rest
+iceberg.rest-catalog.uri=http://{address}
+fs.native-s3.enabled=true
+s3.endpoint=http://{address}
+s3.path-style-access=true
+s3.region=us-east-1
+s3.aws-access-key=local
+s3.aws-secret-key=local
+"""
+
+
+class Refused(Exception):
+    """Trino has answered a query with an error."""
+
+
+class Trino:
+    """A server with the catalog `lh`."""
+
+    def __init__(self, place: pathlib.Path, address: str) -> None:
+        prefix = pathlib.Path(shutil.which("trino-server") or "trino-server is not on PATH").parents[1]
+        home, self.port = prefix / "opt/trino-server", free_port()
+        for folder in ("catalog", "plugin"):
+            (place / folder).mkdir(parents=True)
+        (place / "plugin/iceberg").symlink_to(home / "plugin/iceberg")
+        (place / "catalog/lh.properties").write_text(CATALOG.format(address=address))
+        (place / "config.properties").write_text(SERVER.format(place=place, port=self.port))
+        options = ["-Xmx2G", "-XX:+UseG1GC", "-XX:TieredStopAtLevel=1", "-Djdk.attach.allowAttachSelf=true", f"-Dconfig={place}/config.properties"]
+        words = [str(prefix / "bin/java"), *options, "-cp", f"{home}/lib/*", "io.trino.server.TrinoServer"]
+        self.said = place / "said"
+        with self.said.open("w") as said:
+            variables = environment(AWS_EC2_METADATA_DISABLED="true", PATH=os.defpath)
+            self.process = subprocess.Popen(words, cwd=place, env=variables, stdout=said, stderr=said)
+
+    def has_started(self) -> bool:
+        assert self.process.poll() is None, self.said.read_text()[-3000:]
+        return "SERVER STARTED" in self.said.read_text()
+
+    def sql(self, query: str) -> list[list[typing.Any]]:
+        rows: list[list[typing.Any]] = []
+        headers = {"X-Trino-User": "test", "X-Trino-Time-Zone": "UTC"}
+        request = urllib.request.Request(f"http://127.0.0.1:{self.port}/v1/statement", query.encode(), headers)
+        while True:
+            with urllib.request.urlopen(request, timeout=120) as answer:
+                page = json.load(answer)
+            if "error" in page:
+                raise Refused(page["error"]["message"])
+            rows += page.get("data", [])
+            if "nextUri" not in page:
+                return rows
+            request = urllib.request.Request(page["nextUri"], headers=headers)
+
+
+@pytest.fixture
+def trino(stream: Streaming) -> Iterator[Trino]:
+    stream.write_plan(records=10, columns='{ name = "f", type = "f64" },')
+    server = Trino(stream.place / "trino", stream.serve().address)
+    try:
+        until(server.has_started, "Trino has started", 600)
+        yield server
+    finally:
+        server.process.kill()
+        server.process.wait()
+
+
+def test_trino_sees_each_record_at_once_skips_files_rightly_and_gets_no_false_past(stream: Streaming, trino: Trino) -> None:
+    assert trino.sql("SHOW TABLES FROM lh.d") == [["_rejected"], ["t"]]
+    assert trino.sql("SELECT count(*) FROM lh.d.t") == [[0]]
+    for n in range(1, ROUNDS + 1):
+        before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(milliseconds=2)
+        stream.post({"n": n, "price": f"{(n - 15) * 37}.25", "big": n << 57, "hash": f"0x{n:02x}", "f": -0.0 if n <= 10 else 0.0})
+        assert trino.sql("SELECT count(*), max(n) FROM lh.d.t") == [[n, n]]
+        if n % 12 == 0:
+            stream.seal()
+    # `OR rand() < 0` keeps a condition from being used to skip files.
+    for condition in ("price < -200", "price = 37.25", f"big > DECIMAL '{20 << 57}'", "hash = X'0C'", "n BETWEEN 9 AND 21"):
+        query = f"SELECT n FROM lh.d.t WHERE {condition} {{}} ORDER BY n"
+        assert trino.sql(query.format("")) == trino.sql(query.format("OR rand() < 0")) != [], condition
+    assert trino.sql('SELECT sum(record_count) FROM lh.d."t$files"') == [[ROUNDS]]
+    for time in ("2015-01-01 00:00:00", f"{before:%Y-%m-%d %H:%M:%S.%f}"):
+        with pytest.raises(Refused, match="(?i)history|snapshot"):
+            trino.sql(f"SELECT count(*) FROM lh.d.t FOR TIMESTAMP AS OF TIMESTAMP '{time} UTC'")
+    stream.post({"n": 0, "price": "many"})
+    assert trino.sql("SELECT transid FROM lh.d._rejected WHERE reason LIKE '%price%'") == [[ROUNDS + 1]]
+    with pytest.raises(Refused):
+        trino.sql("DROP TABLE lh.d.t")
+    assert trino.sql("SELECT count(*) FROM lh.d.t") == [[ROUNDS]]
