@@ -24,7 +24,8 @@ finality = {{ lag = 0 }}
 cut = {{ records = {records} }}
 [[table]]
 file = "t.parquet"
-columns = [{columns} {{ name = "n", type = "i64" }}, {{ name = "price", type = "decimal(12, 2)" }}, {{ name = "big", type = "u64" }}, {{ name = "hash", type = "binary" }}]
+columns = [{columns} {{ name = "n", type = "i64" }}, {{ name = "price", type = "decimal(12, 2)" }},
+  {{ name = "big", type = "u64" }}, {{ name = "hash", type = "binary" }}]
 """
 
 # Within this time each outage has its condition. A busy machine gets some seconds more than the manual's 15.

@@ -109,7 +109,7 @@ def test_trino_sees_each_record_at_once_skips_files_rightly_and_gets_no_false_pa
         if n % 12 == 0:
             stream.seal()
     # `OR rand() < 0` keeps a condition from being used to skip files.
-    for condition in ("price < -200", "price = 37.25", f"big > DECIMAL '{20 << 57}'", "hash = X'0C'", "n BETWEEN 9 AND 21"):
+    for condition in ("price < -200", "price = 37.25", f"big > DECIMAL '{20 << 57}'", "hash = X'0C'", "n BETWEEN 9 AND 21", "f = 0e0", "f = -0e0"):
         query = f"SELECT n FROM lh.d.t WHERE {condition} {{}} ORDER BY n"
         assert trino.sql(query.format("")) == trino.sql(query.format("OR rand() < 0")) != [], condition
     assert trino.sql('SELECT sum(record_count) FROM lh.d."t$files"') == [[ROUNDS]]

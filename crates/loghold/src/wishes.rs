@@ -41,8 +41,11 @@ impl Wishes {
     pub(crate) fn resume(&self, hold: &Hold) -> io::Result<()> {
         for wish in self.read()? {
             hold.note_dataset(wish.dataset.text());
-            if let Err(error) = hold.download_with(wish.chunk(), Priority(wish.priority)) {
-                tracing::warn!(%error, "a chunk that was asked for before is not fetched");
+            match hold.download_with(wish.chunk(), Priority(wish.priority)) {
+                // A failed disk says nothing about the chunk, so its note has to stay.
+                Err(error) if error.kind() == data_manager::ErrorKind::Io => return Err(io::Error::other(error)),
+                Err(error) => tracing::warn!(%error, "a chunk that was asked for before is not fetched"),
+                Ok(()) => {}
             }
         }
         self.settle(hold)

@@ -20,7 +20,7 @@ pub(super) enum Kind {
 }
 
 /// A permission for one file, or for all files below a folder.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Allowed {
     /// The path from the root. A folder ends in a slash.
     pub(super) file: &'static str,

@@ -13,8 +13,8 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/chunk-store/src/remote_place.rs",
-        kinds: &[Spawns],
-        reason: "a call within a task, which may not wait itself; the thread ends with the call",
+        kinds: &[Locks, Spawns],
+        reason: "the one runtime of all stores; a call within a task may not wait itself, and gets a thread",
     },
     Allowed {
         file: "crates/loghold/src/commands/log/tail.rs",

@@ -9,6 +9,7 @@ use crate::tools;
 
 mod allow_list;
 mod allowed;
+mod allowed_in_daemon;
 mod banned_words;
 mod circles;
 mod crate_edges;
@@ -91,7 +92,8 @@ fn check_tree(tree: &Tree) -> Vec<Finding> {
     findings.extend(file_length::check(&sources));
     findings.extend(circles::check(&sources));
     findings.extend(lint_attributes::check(&sources));
-    findings.extend(allow_list::check(&sources, allowed::ALLOWED));
+    let permissions = [allowed::ALLOWED, allowed_in_daemon::ALLOWED_IN_DAEMON].concat();
+    findings.extend(allow_list::check(&sources, &permissions));
     findings.extend(sleeps::check(&sources, allowed::SLEEPING_TESTS));
     findings.extend(test_names::check(&sources));
     findings.extend(banned_words::check(tree));

@@ -1,7 +1,7 @@
 //! `OpenBucket`: a store with the cache before it, and how engines get to see it.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use buckets::Outage;
 use host::Disk;
@@ -74,8 +74,7 @@ impl OpenBucket {
             let others = neighbours.map(|neighbours| Arc::clone(neighbours).lists(url));
             plain = plain.knowing_on(Arc::clone(&source.outage), pages_dir(cache_dir, &source.name)?, others);
         }
-        let state =
-            Arc::new(BucketState { name: name.clone(), outage: source.outage, refused: Mutex::default() });
+        let state = Arc::new(BucketState::new(name.clone(), source.outage));
         let watch = || {
             Task::start(
                 runtime,

@@ -25,10 +25,14 @@ const NO_FOLDER: &str = ".loghold-none";
 pub(super) struct BucketState {
     pub(super) name: String,
     pub(super) outage: Arc<Outage>,
-    pub(super) refused: Mutex<Option<String>>,
+    refused: Mutex<Option<String>>,
 }
 
 impl BucketState {
+    pub(super) fn new(name: String, outage: Arc<Outage>) -> BucketState {
+        BucketState { name, outage, refused: Mutex::default() }
+    }
+
     pub(super) fn trouble(&self) -> Option<Trouble> {
         let name = &self.name;
         if let Some(reason) = &*locked(&self.refused) {
