@@ -1,0 +1,198 @@
+//! The files of streams and of the daemon that may use locks, threads, clocks and the file system, with the
+//! reasons.
+
+use super::allow_list::Allowed;
+use super::allow_list::Kind::{Clocks, Files, Locks, Spawns};
+
+pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
+    Allowed {
+        file: "crates/loghold/src/health/mod.rs",
+        kinds: &[Locks],
+        reason: "the parts of a process that report what is wrong with them",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/away.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "looks for disks that come and go; a mount may hang",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/daemon.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the parts that a reload replaces, and how often their health is asked",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/api.rs",
+        kinds: &[Locks],
+        reason: "the history of figures that the page shows",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/body.rs",
+        kinds: &[Clocks],
+        reason: "how long a client may take to send a body, and may wait for memory",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/call.rs",
+        kinds: &[Spawns],
+        reason: "work that blocks, beside the tasks that wait for connections",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/events.rs",
+        kinds: &[Clocks],
+        reason: "a stream of events on which nothing happens says so from time to time",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/log.rs",
+        kinds: &[Spawns],
+        reason: "a thread for each stream of records, which waits for the log",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/mod.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "how often the state is collected while a page is open",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/process.rs",
+        kinds: &[Files],
+        reason: "what the system says of this process stands in /proc",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/router.rs",
+        kinds: &[Spawns],
+        reason: "a destructive call ends and is noted, also if its client goes away",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/jobs.rs",
+        kinds: &[Locks, Clocks],
+        reason: "how each follower ended last, and the pause before it is run again",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/mod.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the supervisor, which works beside the signals, and the longest wait of a stop",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/operations.rs",
+        kinds: &[Spawns],
+        reason: "a thread for each operation that another process asks for",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/peers/held.rs",
+        kinds: &[Locks, Spawns],
+        reason: "where held files came from, read by a thread of its own",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/peers/neighbours.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "who has what, replaced with each plan, which is looked for at intervals",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/peers/workers.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "what downloads have asked for before, and how long the store alone is waited for",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/plans.rs",
+        kinds: &[Locks],
+        reason: "the daemon's output, which the sealers of all plans print to",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/bucket_state.rs",
+        kinds: &[Locks, Clocks],
+        reason: "how a bucket answered last, and how often it is asked",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/iceberg_rest.rs",
+        kinds: &[Locks],
+        reason: "counters of the catalog",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/supervisor.rs",
+        kinds: &[Spawns],
+        reason: "the task that takes operations from other processes",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/token.rs",
+        kinds: &[Locks],
+        reason: "tokens that can be replaced while requests are checked",
+    },
+    Allowed {
+        file: "crates/sealer/src/files/scratch.rs",
+        kinds: &[Locks],
+        reason: "the budget of memory that all heads share",
+    },
+    Allowed {
+        file: "crates/sealer/src/read/live_store.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the last look at the tables, and taking one, which blocks",
+    },
+    Allowed {
+        file: "crates/sealer/src/read/live_tables.rs",
+        kinds: &[Locks],
+        reason: "waiting queries share one pass over the new records",
+    },
+    Allowed {
+        file: "crates/sealer/src/read/objects.rs",
+        kinds: &[Locks, Spawns],
+        reason: "when each file of a snapshot was named last, and reading one from the disk",
+    },
+    Allowed {
+        file: "crates/streams/src/catalog/bucket.rs",
+        kinds: &[Locks],
+        reason: "the datasets that were found in a bucket",
+    },
+    Allowed {
+        file: "crates/streams/src/catalog/mod.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the names that requests share, and how long a search is waited for",
+    },
+    Allowed {
+        file: "crates/streams/src/catalog/namespace.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the last description of each table, and a task that reads footers",
+    },
+    Allowed {
+        file: "crates/streams/src/catalog/sealed.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the last state of a chain, and how long its store is waited for",
+    },
+    Allowed {
+        file: "crates/streams/src/error.rs",
+        kinds: &[Spawns],
+        reason: "work that blocks runs beside the tasks",
+    },
+    Allowed {
+        file: "crates/streams/src/log/consumers.rs",
+        kinds: &[Locks],
+        reason: "the consumers that requests have open",
+    },
+    Allowed {
+        file: "crates/streams/src/log/stream_log.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the writer that all requests share; an append ends even if its caller goes away",
+    },
+    Allowed {
+        file: "crates/streams/src/log/watch.rs",
+        kinds: &[Locks],
+        reason: "the positions of consumers at the last look",
+    },
+    Allowed {
+        file: "crates/streams/src/output/mod.rs",
+        kinds: &[Locks],
+        reason: "the state of a sealer and of its tables, which a reload replaces",
+    },
+    Allowed {
+        file: "crates/streams/src/stream.rs",
+        kinds: &[Locks],
+        reason: "the outputs, the rules and the conditions of one stream",
+    },
+    Allowed {
+        file: "crates/streams/src/streams.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the streams by name, and how often old snapshots are swept",
+    },
+    Allowed {
+        file: "crates/streams/src/tasks.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "the tasks of a stream, and the pauses between their steps",
+    },
+];
