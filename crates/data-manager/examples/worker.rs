@@ -13,7 +13,7 @@ use data_manager::assignment::{Assignment, Dropping, Priority};
 use data_manager::data_source::bytes::Bytes;
 use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError};
 use data_manager::event::Event;
-use data_manager::{DataChunk, Hold, Options, Parts, dataset_id};
+use data_manager::{DataChunk, ErrorKind, Hold, Options, Parts, dataset_id};
 
 const BLOCKS_EACH: u64 = 100;
 const RESTARTS_MAX: u32 = 5;
@@ -76,7 +76,11 @@ async fn apply(hold: &Hold, name: &str, chunks: Range<u8>) -> Result<Option<Stri
     // Watching begins first, so that no event is missed.
     let mut events = hold.watch();
     let chunks = chunks.map(|number| (chunk(number), Priority::default())).collect();
-    hold.apply(Assignment { id: name.to_owned(), chunks, drop: Dropping::Now })?;
+    match hold.apply(Assignment { id: name.to_owned(), chunks, drop: Dropping::Now }) {
+        // A sync has failed since the last assignment.
+        Err(error) if error.kind() == ErrorKind::Io => return Ok(Some(error.to_string())),
+        applied => applied?,
+    }
     loop {
         if let Some(failed) = hold.data_dirs().into_iter().find(|dir| dir.until_restart) {
             return Ok(failed.paused);

@@ -369,14 +369,6 @@ impl DataCatalogue {
         state.ready_chunks.get(id).is_some() || state.entries.get(id).is_some_and(is_busy)
     }
 
-    /// Returns whether a chunk would have to be downloaded if it were requested now. A chunk that is ready,
-    /// or hidden but not removed yet, needs no download.
-    pub(crate) fn needs_source(&self, id: &ChunkId) -> bool {
-        let state = self.lock();
-        let is_hidden = |entry: &Entry| matches!(entry.actual, Actual::Retired { why: Hidden::Unwanted, .. });
-        state.ready_chunks.get(id).is_none() && !state.entries.get(id).is_some_and(is_hidden)
-    }
-
     // ---- the loop ----
 
     pub(crate) fn next_action(&self) -> Option<Action> {

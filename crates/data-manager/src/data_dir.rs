@@ -492,7 +492,10 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
     let is_no_file = || disk.stat(Path::new(lock)).is_ok_and(|stat| stat.kind != Kind::File);
     let what = match error {
         LockError::Held { pid: Some(pid) } if pid == std::process::id() => {
-            format!("open in this process ({pid}) already")
+            format!(
+                "open in this process ({pid}) already: close that hold first. If it was closed or dropped, its work has not \
+                 ended yet; on a single-threaded runtime, await `close_in_task` before the hold is dropped"
+            )
         }
         LockError::Held { pid } => {
             let owner = pid.map_or("another process, perhaps in another container".to_string(), |pid| {

@@ -65,7 +65,8 @@ pub trait DataManager: Send + Sync {
     ///
     /// # Errors
     /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known
-    /// with other content, and `Closed` after the hold was closed.
+    /// with other content, and `Closed` after the hold was closed. Returns `Io` if the chunk cannot arrive,
+    /// because a sync has failed in every data directory.
     fn download_chunk(&self, chunk: DataChunk) -> Result<()>;
 
     /// Returns the ids of all chunks that are available.
@@ -104,7 +105,8 @@ pub struct Parts {
     /// Sources by URL scheme, in addition to those of this crate. One with the same scheme replaces the
     /// crate's own.
     pub sources: Vec<(String, Arc<dyn DataSource>)>,
-    /// The runtime to run on, which must outlive the hold. Default: threads of the hold's own.
+    /// The runtime to run on, which should outlive the hold: if it ends first, the hold is closed, but keeps its
+    /// directories until it is dropped. Default: threads of the hold's own.
     ///
     /// On a single-threaded runtime all work happens on that thread, as simulations need it. Every sync then
     /// stalls the runtime's other tasks, and only [`DataManagerImpl::close_in_task`] waits for the work to end.
@@ -121,8 +123,8 @@ impl DataManagerImpl {
     /// downloads.
     ///
     /// # Errors
-    /// Returns `Invalid` for options out of range, `Locked` if another process has a directory open (the
-    /// message has its pid), and `Io` if a directory cannot be used.
+    /// Returns `Invalid` for options out of range, `Locked` if another hold has a directory open (the
+    /// message has its process), and `Io` if a directory cannot be used.
     pub fn open(options: Options) -> Result<DataManagerImpl> {
         DataManagerImpl::open_with(options, Parts::default())
     }
@@ -237,7 +239,8 @@ impl DataManagerImpl {
     ///
     /// # Errors
     /// Returns `Invalid` for a bad descriptor or a URL that no source serves, `Conflict` if the id is known
-    /// with other content, and `Closed` after the hold was closed.
+    /// with other content, and `Closed` after the hold was closed. Returns `Io` if the chunk cannot arrive,
+    /// because a sync has failed in every data directory.
     pub fn download_chunk(&self, chunk: DataChunk) -> Result<()> {
         self.download_with(chunk, Priority::default())
     }
@@ -270,7 +273,7 @@ impl DataManagerImpl {
     fn checked(&self, chunk: DataChunk) -> Result<Arc<CheckedChunk>> {
         let chunk = checked_chunk(chunk)?;
         match self.inner.shared.check_served(&chunk) {
-            Err(error) if self.inner.catalogue.needs_source(&chunk.id) => Err(error),
+            Err(error) if self.inner.catalogue.read(|state| state.needs_source(&chunk.id)) => Err(error),
             _ => Ok(Arc::new(chunk)),
         }
     }
@@ -290,7 +293,8 @@ impl DataManagerImpl {
     /// it does not name are dropped as [`Assignment::drop`] says. If one chunk is refused, nothing changes.
     ///
     /// # Errors
-    /// As [`DataManagerImpl::download_chunk`].
+    /// As [`DataManagerImpl::download_chunk`]. If a sync has failed in every data directory, every assignment is
+    /// refused with `Io`.
     pub fn apply(&self, assignment: Assignment) -> Result<()> {
         self.check_owned()?;
         check_size(assignment.chunks.iter().map(|(chunk, _)| chunk.files.len()))?;

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cancel::Cancel;
-use crate::catalogue::{Action, Intent, Wakeup};
+use crate::catalogue::{Action, DataCatalogue, Intent, Wakeup};
 use crate::data_dir::publisher::{Publisher, Target, Work};
 use crate::download::shared::Shared;
 use crate::error::{Error, Result};
@@ -88,7 +88,8 @@ impl TasksManager {
     /// Starts the loop and the publishers.
     pub(crate) fn start(&mut self, work: LoopWork, publishers: Vec<Publisher>) {
         let (stop, extras) = (self.stop.clone(), Arc::clone(&self.extras));
-        let running = Running(Arc::clone(&self.ending));
+        let running =
+            Running { catalogue: Arc::clone(&work.shared.catalogue), ending: Arc::clone(&self.ending) };
         self.has_loop = true;
         self.handle.spawn(async move {
             let data_dirs: Vec<_> = work.targets.iter().map(|target| Arc::clone(&target.data_dir)).collect();
@@ -169,12 +170,17 @@ impl Drop for TasksManager {
     }
 }
 
-/// Reaches the ending when the loop is over, also if it has panicked or its runtime was dropped.
-struct Running(Arc<Ending>);
+/// Reaches the ending when the loop is over, also if it has panicked or its runtime was dropped. Calls are refused
+/// from then on, because nothing would carry them out.
+struct Running {
+    catalogue: Arc<DataCatalogue>,
+    ending: Arc<Ending>,
+}
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.reach();
+        self.catalogue.close();
+        self.ending.reach();
     }
 }
 

@@ -19,7 +19,7 @@ use crate::catalogue::leases::Leases;
 use crate::catalogue::queue::Queue;
 use crate::catalogue::ready_chunks::ReadyChunks;
 use crate::data_chunk::ChunkId;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
 use crate::on_disk::record::{Hidden, Record};
 use crate::sorted::sorted;
@@ -117,11 +117,35 @@ impl State {
     pub(crate) fn want(&mut self, wanted: Wanted, effects: &mut Effects) -> Result<()> {
         self.check(&wanted)?;
         let id = wanted.chunk.id;
+        if let Some(error) = self.unwritable().filter(|_| self.needs_source(&id)) {
+            return Err(error);
+        }
         self.make_present(wanted, effects);
         if let Some(assignment) = &mut self.assignment {
             assignment.keep(&id);
         }
         Ok(())
+    }
+
+    /// Returns an error if no chunk can arrive any more, because a sync has failed in every data directory.
+    pub(crate) fn unwritable(&self) -> Option<Error> {
+        if self.disks.writable().next().is_some() {
+            return None;
+        }
+        let failed = self.disks.statuses().into_iter().next()?;
+        let message = format!(
+            "no chunk can arrive, because the data directory {} takes no more writes: {}; close the hold, and open it again",
+            failed.path.display(),
+            failed.paused.unwrap_or_default()
+        );
+        Some(Error::new(ErrorKind::Io, message))
+    }
+
+    /// Returns whether a chunk would have to be downloaded if it were requested now. A chunk that is ready,
+    /// or hidden but not removed yet, needs no download.
+    pub(crate) fn needs_source(&self, id: &ChunkId) -> bool {
+        let is_hidden = |entry: &Entry| matches!(entry.actual, Actual::Retired { why: Hidden::Unwanted, .. });
+        self.ready_chunks.get(id).is_none() && !self.entries.get(id).is_some_and(is_hidden)
     }
 
     /// Returns an error if a request contradicts what is known about the chunk.
@@ -353,6 +377,8 @@ impl State {
         mut wanted: Vec<Wanted>,
         effects: &mut Effects,
     ) -> Result<()> {
+        // Neither the downloads nor the deletions of an assignment could be recorded.
+        self.unwritable().map_or(Ok(()), Err)?;
         wanted.sort_unstable_by_key(|each| each.chunk.id);
         // Conflicts are found before anything changes, so that the assignment applies completely or not at
         // all.

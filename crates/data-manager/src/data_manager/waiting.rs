@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::catalogue::chunk_ref::ChunkRef;
 use crate::catalogue::snapshot::RangeView;
-use crate::catalogue::{DataCatalogue, closed};
+use crate::catalogue::{DataCatalogue, State, closed};
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id};
 use crate::data_manager::DataManagerImpl;
 use crate::error::{Error, ErrorKind, Result};
@@ -165,19 +165,6 @@ fn while_open<R>(
     move |catalogue| if catalogue.is_closed() { Some(Err(closed())) } else { look(catalogue) }
 }
 
-/// Returns an error if no chunk can arrive any more, because a sync has failed in every data directory.
-fn unwritable(catalogue: &DataCatalogue) -> Option<Error> {
-    let dirs =
-        catalogue.read(|state| state.disks.writable().next().is_none().then(|| state.disks.statuses()))?;
-    let failed = dirs.into_iter().next()?;
-    let message = format!(
-        "no chunk can arrive, because the data directory {} takes no more writes: {}; close the hold, and open it again",
-        failed.path.display(),
-        failed.paused.unwrap_or_default()
-    );
-    Some(Error::new(ErrorKind::Io, message))
-}
-
 /// Returns a check that looks for all blocks of a range, or for a reason why they will not come.
 fn look_for_range(
     dataset_id: DatasetId,
@@ -187,7 +174,7 @@ fn look_for_range(
     move |catalogue| {
         // These are read before the view, so that a chunk that arrives in between fills its gap.
         let given_up_now = catalogue.read(|state| state.given_up);
-        let unwritable = unwritable(catalogue);
+        let unwritable = catalogue.read(State::unwritable);
         let view = catalogue.visible.find_range(&dataset_id, range.clone());
         if view.is_complete() {
             return Some(Ok(view));
@@ -220,7 +207,7 @@ fn look_for_range(
 /// Returns a check that looks for a chunk, or for a reason why it will not come.
 fn look_for_chunk(chunk_id: ChunkId) -> impl FnMut(&DataCatalogue) -> Option<Result<ChunkRef>> {
     move |catalogue| {
-        let unwritable = unwritable(catalogue);
+        let unwritable = catalogue.read(State::unwritable);
         catalogue.get(&chunk_id).map(Ok).or(unwritable.map(Err)).or_else(|| {
             let status = catalogue.status(&chunk_id).filter(is_given_up)?;
             Some(Err(given_up_error(&status)))

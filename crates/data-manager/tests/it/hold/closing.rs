@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_manager::assignment::Dropping;
 use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError};
 use data_manager::error::{ErrorKind, Result};
 use data_manager::event::Event;
@@ -138,10 +139,14 @@ fn closing_ends_the_waits_of_threads() {
 #[test]
 fn closing_ends_the_waits_of_tasks_before_a_slow_disk_has_answered() {
     let sim = SimDisk::new(1);
-    let hold = with_chunk(open_on(&sim, None));
+    let hold = open_on(&sim, None);
+    // An event is sent just after its change can be seen, so a later watcher might or might not get this one.
+    let mut watch = hold.watch();
+    let hold = with_chunk(hold);
+    expect_event(&mut watch, "the arrival", |event| *event == Event::Ready(id(1)));
     let pins = [hold.get_chunk(id(1)).unwrap()];
     let slowly = Verify { bytes_per_second_max: Some(1), ..Verify::default() };
-    let (mut verification, mut watch) = (hold.verify(slowly).unwrap(), hold.watch());
+    let mut verification = hold.verify(slowly).unwrap();
     let syncs = sim.hold_syncs();
     let (mut ready, mut gone) = (pin!(hold.ready(DATASET, 0..99)), pin!(hold.gone(id(1))));
     let mut lease = pin!(hold.lease_in_task("new", "", &pins, FOREVER));
@@ -303,4 +308,51 @@ fn a_program_notices_a_failed_sync_and_goes_on_with_a_new_hold() {
     again.close();
     sim.crash();
     assert!(open_on(&sim, None).find_range(DATASET, 10..30).is_complete());
+}
+
+/// Returns a hold with chunk 1, in which a sync has failed after that.
+fn failed(sim: &SimDisk) -> Hold {
+    let hold = with_chunk(open_on(sim, None));
+    sim.fail_sync_next();
+    hold.download_chunk(chunk(2)).unwrap();
+    assert_eq!(kind(hold.wait_chunk(id(2), PATIENCE)), Some(ErrorKind::Io));
+    hold
+}
+
+#[test]
+fn a_hold_that_has_failed_refuses_requests_for_chunks_that_cannot_arrive() {
+    let hold = failed(&SimDisk::new(1));
+    for number in [2, 3] {
+        let error = hold.download_chunk(chunk(number)).unwrap_err();
+        assert!(error.kind() == ErrorKind::Io && error.to_string().contains("open it again"), "{error}");
+    }
+    assert!(hold.status(id(3)).is_none());
+    assert_eq!(kind(hold.download_chunk(chunk(1))), None, "this chunk is here");
+}
+
+#[test]
+fn a_hold_that_has_failed_refuses_assignments_and_drops_nothing() {
+    let hold = failed(&SimDisk::new(1));
+    let nothing = Assignment { drop: Dropping::Now, ..Assignment::default() };
+    assert_eq!(kind(hold.apply(nothing)), Some(ErrorKind::Io));
+    assert_eq!(hold.list_chunks(), [id(1)]);
+}
+
+#[test]
+fn a_hold_whose_runtime_has_ended_is_closed() {
+    let runtime = one_worker();
+    let hold = with_chunk(open_on(&SimDisk::new(1), Some(runtime.handle().clone())));
+    let mut waiting = pin!(hold.chunk_ready(id(2)));
+    assert!((&mut waiting).now_or_never().is_none());
+    drop(runtime);
+    assert_eq!(kind(hold.download_chunk(chunk(2))), CLOSED);
+    assert_eq!(waiting.now_or_never().map(kind), Some(CLOSED));
+}
+
+#[test]
+fn opening_right_after_a_drop_on_the_only_thread_says_how_to_wait_for_the_end() {
+    let (dir, runtime) = (tempfile::tempdir().unwrap(), one_thread());
+    drop(open(dir.path(), Some(runtime.handle().clone())));
+    let error = Hold::open(Options::new(dir.path())).unwrap_err();
+    assert!(error.kind() == ErrorKind::Locked && error.to_string().contains("close_in_task"), "{error}");
 }

@@ -42,7 +42,9 @@ fn regression_2_a_removal_that_is_tried_again_spares_a_chunk_that_was_pinned_mea
         world.sim.fail_call(world.sim.calls() + call, Fault::Enospc, Times::Once);
         world.call(|hold| hold.delete_chunk(id(1)));
         world.pass(MOMENT);
-        world.call(|hold| hold.download_chunk(chunk(1, 0))).unwrap();
+        // If the call that failed was a sync, a chunk that is removed already cannot arrive again.
+        let asked = world.call(|hold| hold.download_chunk(chunk(1, 0)));
+        assert!(asked.is_ok() || world.call(DataManagerImpl::data_dirs)[0].until_restart, "{asked:?}");
         let Some(pin) = world.call(|hold| hold.get_chunk(id(1))) else { continue };
         world.call(|hold| hold.delete_chunk(id(1)));
         world.pass(Duration::from_secs(100));
@@ -210,7 +212,7 @@ fn a_failed_sync_stops_publications_until_the_next_start() {
     world.sim.fail_sync_next();
     world.call(|hold| hold.download_chunk(chunk(2, 0))).unwrap();
     world.expect(|event| matches!(event, Event::Paused { .. }));
-    world.call(|hold| hold.download_chunk(chunk(3, 0))).unwrap();
+    assert_eq!(world.call(|hold| hold.download_chunk(chunk(3, 0))).unwrap_err().kind(), ErrorKind::Io);
     world.pass(Duration::from_hours(1));
     assert!(!world.events().iter().any(|event| matches!(event, Event::Ready(_))));
     assert_eq!(world.list(), [1], "what is here is found on");

@@ -191,8 +191,17 @@ impl Walk {
         let signature = self.random.below(3);
         self.tell(format!("download {number}"));
         let result = self.world.call(|hold| hold.download_chunk(chunk(number, signature)));
+        if self.is_rightly_refused(&result) {
+            return;
+        }
         self.must(result.map_err(|error| format!("the download of {number} was refused: {error}")));
         self.oracle.downloaded(number);
+    }
+
+    /// Returns whether a request was refused by a hold in which a sync has failed. It has changed nothing then.
+    fn is_rightly_refused(&self, result: &data_manager::error::Result<()>) -> bool {
+        let has_failed = || self.world.call(|hold| hold.data_dirs().iter().all(|dir| dir.until_restart));
+        result.as_ref().is_err_and(|error| error.kind() == data_manager::ErrorKind::Io) && has_failed()
     }
 
     pub(crate) fn delete(&mut self, number: u8) {
@@ -400,6 +409,9 @@ impl Walk {
             members.iter().map(|number| (chunk(*number, 0), Priority(i32::from(number % 3)))).collect();
         let result =
             self.world.call(|hold| hold.apply(Assignment { id: format!("a{}", self.step), chunks, drop }));
+        if self.is_rightly_refused(&result) {
+            return;
+        }
         self.must(result.map_err(|error| format!("the assignment was refused: {error}")));
         self.oracle.applied(&members, drop == Dropping::Now, &listed);
     }
