@@ -44,7 +44,7 @@ pub(crate) fn part(file: &File, range: Range<u64>, total: impl Display) -> Answe
     of_file(206, file, range).with("Content-Range", &value)
 }
 
-fn of_file(status: u16, file: &File, range: Range<u64>) -> Answer {
+pub(crate) fn of_file(status: u16, file: &File, range: Range<u64>) -> Answer {
     let etag = file.etag.clone().map(|etag| ("ETag", etag));
     let headers = [("Content-Type", file.content_type.to_owned()), ("Accept-Ranges", "bytes".to_owned())];
     Answer {

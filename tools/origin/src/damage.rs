@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::answer::{File, answer, part};
+use crate::answer::{self, File, answer, part};
 use crate::content::Content;
 use crate::fault::{Fault, RetryAfter};
 use crate::request::{Asked, Request};
@@ -55,6 +55,11 @@ fn instead(request: &Request, fault: &Fault) -> Option<Script> {
                 RetryAfter::Raw(text) => text.clone(),
             };
             Answer::text(*status, "come again\n").with("Retry-After", &when)
+        }
+        Fault::RefuseLongRange { status, bytes_max } => {
+            let (first, end) = request.range.logged(None)?;
+            let is_long = end.is_none_or(|end| end.saturating_sub(first) > *bytes_max);
+            is_long.then(|| Answer::text(*status, "the range is too long\n"))?
         }
         Fault::NotFound => Answer::text(404, "no such file\n"),
         Fault::ErrorPage => Answer::text(200, ERROR_PAGE).with("Content-Type", "text/html"),
@@ -104,6 +109,13 @@ fn headed(answer: Answer, file: &File, fault: &Fault) -> Answer {
         Fault::OpenRange if answer.status == 206 => part(file, range.start..file.len, file.len),
         Fault::UnknownTotal if answer.status == 206 => part(file, range, "*"),
         Fault::PartAsOk => Answer { status: 200, ..answer },
+        Fault::BarePart { bytes_max } | Fault::ChunkedPart { bytes_max } if answer.status == 206 => {
+            answer::of_file(200, file, range.start..cut(&range, *bytes_max))
+        }
+        Fault::PartAsTotal if answer.status == 206 => part(file, range.clone(), range.end),
+        Fault::RefuseLongBody { bytes_max } if range.end - range.start > *bytes_max => {
+            Answer::text(403, "the body would be too long\n")
+        }
         Fault::GzipEncoding | Fault::StoredEncoding => answer.with("Content-Encoding", "gzip"),
         _ => answer,
     }
@@ -125,7 +137,9 @@ fn damaged(mut answer: Answer, request: &Request, fault: &Fault) -> Script {
     answer.framing = match fault {
         Fault::Short => Framing::Length((range.end - range.start).saturating_add(SHORT_BY)),
         Fault::HugeLength => Framing::Length(HUGE_LENGTH),
-        Fault::Long { .. } | Fault::Endless | Fault::GzipEncoding => Framing::Chunked,
+        Fault::Long { .. } | Fault::Endless | Fault::GzipEncoding | Fault::ChunkedPart { .. } => {
+            Framing::Chunked
+        }
         _ => answer.framing,
     };
     let head = answer.head(request.is_kept);
@@ -158,6 +172,11 @@ fn body(source: &Content, range: Range<u64>, request: &Request, fault: &Fault) -
             let filler = vec![b'x'; usize::try_from(extra).unwrap_or_default()];
             let mut steps = chunk(range.end - range.start, Step::Body(range));
             steps.extend(chunk(extra, Step::Other(filler)));
+            steps.push(last_chunk());
+            return steps;
+        }
+        Fault::ChunkedPart { .. } => {
+            let mut steps = chunk(range.end - range.start, Step::Body(range));
             steps.push(last_chunk());
             return steps;
         }

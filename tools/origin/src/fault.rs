@@ -83,6 +83,31 @@ pub enum Fault {
     UnknownTotal,
     /// The right part with its `Content-Range`, but with the status 200.
     PartAsOk,
+    /// The right part with the status 200 and without `Content-Range`, as from a proxy that passes on the headers
+    /// of the request but not those of the response. Only affects requests for ranges.
+    BarePart {
+        /// Bytes sent at most.
+        bytes_max: u64,
+    },
+    /// The same, and without `Content-Length` too: every body is chunked.
+    ChunkedPart {
+        /// Bytes of a range that are sent at most.
+        bytes_max: u64,
+    },
+    /// 206 whose `Content-Range` says that the file ends where the part does. Only affects requests for ranges.
+    PartAsTotal,
+    /// A request for a long range is refused. One without a range is answered.
+    RefuseLongRange {
+        /// The status of the refusal.
+        status: u16,
+        /// The longest range that may be asked for.
+        bytes_max: u64,
+    },
+    /// 403 instead of a long body, whether that is a part or the whole file.
+    RefuseLongBody {
+        /// The longest body that is sent.
+        bytes_max: u64,
+    },
     /// `Content-Encoding: gzip` with the bytes of the file, as for an object that was stored with this header.
     StoredEncoding,
     /// Each response has another `ETag`, so that `If-Range` and `If-Match` never match.

@@ -168,6 +168,10 @@ impl<'a> RangeWriter<'a> {
             );
             return Err(file.error(PERMANENT, why));
         }
+        let is_whole = response.offset == 0 && response.length.is_none_or(|length| total == Some(length));
+        if is_whole && self.may_hide_rest(total) {
+            return Err(self.whole_only("the answer to a range does not show where the object ends"));
+        }
         // With a digest of the whole file, versions do not matter, and mirrors may name them differently.
         let validator = response.validator.as_ref().filter(|_| !spec.has_digest());
         let learned = file.plan(|plan| plan.learn(total, validator));
@@ -178,7 +182,6 @@ impl<'a> RangeWriter<'a> {
             };
             file.error(kind, mismatch)
         })?;
-        let is_whole = response.offset == 0 && response.length.is_none_or(|length| total == Some(length));
         let is_joinable = total.is_some() && (validator.is_some() || spec.has_digest());
         if !is_joinable && !is_whole {
             // Two responses could be of different versions without any sign of it.
@@ -202,6 +205,15 @@ impl<'a> RangeWriter<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a response that looks like the whole object may be only the requested range, and nothing
+    /// would show it later. That is so if it has no total, or one that repeats the length of the range. Some
+    /// servers are wrong by one about that length.
+    fn may_hide_rest(&self, total: Option<u64>) -> bool {
+        self.ask == Ask::Part
+            && self.file.total().is_none()
+            && total.is_none_or(|total| total.abs_diff(FIRST_ASK_BYTES) <= 1)
     }
 
     /// Checks where the bytes of a response belong, and sets the end of the run.

@@ -28,6 +28,12 @@ const PART_BYTES_MIN: u64 = 64 << 10;
 /// are read and dropped. Beyond that, the caller learns where the response begins, and asks for the whole object.
 const LEAD_BYTES_MAX: u64 = 16 << 20;
 
+/// A server that limits the length of its parts mostly does so at a multiple of one of these.
+const ROUND_BYTES: [u64; 2] = [1 << 20, 1_000_000];
+
+/// The length of the range that is tried after a longer one was refused.
+const SHORT_RANGE_BYTES: u64 = 1 << 20;
+
 /// A response that has passed the checks.
 pub(super) struct Accepted {
     /// The response, with an empty body.
@@ -53,7 +59,7 @@ pub(super) fn judge(
         _ => return Err(failure_of_status(status, headers, now)),
     }
     let (encoding, validator) = (encoding(headers), strong_validator(headers));
-    let declared = headers.get(CONTENT_LENGTH).and_then(|value| parse_digits(value.to_str().ok()?.trim()));
+    let declared = content_length(headers);
     let (mut offset, mut lead_bytes) = (0, 0);
     let (length, total) = match (extent(status, declared, headers)?, &request.range) {
         (Extent::Whole { length, total }, _) => (length, total),
@@ -74,15 +80,60 @@ pub(super) fn judge(
     Ok(Accepted { sent: Sent { response, encoding }, lead_bytes })
 }
 
-/// Returns true if a response claims to be the whole object, and has exactly the length of the requested range.
-/// Some servers obey a range without saying so, and only a request without one shows which it is. A short range
-/// is mostly that of a whole small file, whose known size is checked anyway.
+/// Returns true if a response to a range claims to be the whole object, but has a length that suggests a part:
+/// that of the range, or a round one at which the server may have cut it. Some servers obey a range without saying
+/// so, and only a request without one shows which it is. A short range is mostly that of a whole small file, whose
+/// known size is checked anyway.
 pub(super) fn may_be_part(request: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
-    let asked = request.range.as_ref().map(|range| range.end.saturating_sub(range.start));
-    let declared = headers.get(CONTENT_LENGTH).and_then(|value| parse_digits(value.to_str().ok()?.trim()));
-    status == StatusCode::OK
-        && !headers.contains_key(CONTENT_RANGE)
-        && asked.is_some_and(|asked| asked >= PART_BYTES_MIN && declared == Some(asked))
+    let (asked, declared) = (asked_bytes(request), content_length(headers));
+    let is_bare = status == StatusCode::OK && content_range(content_range_text(headers), declared).is_none();
+    // Some servers are wrong by one about the length of a range.
+    let is_round = |length: u64| ROUND_BYTES.iter().any(|round| length.saturating_add(1) % round <= 2);
+    let is_cut = |length| length == asked || (length < asked && is_round(length));
+    is_bare && declared.is_some_and(|length| length >= PART_BYTES_MIN && is_cut(length))
+}
+
+/// Returns true if a status may refuse only the range of a request, and not the object. Firewalls and proxies
+/// forbid ranges, or long ones, with these.
+pub(super) fn may_refuse_range(request: &FetchRequest, status: StatusCode) -> bool {
+    request.range.is_some() && refuses(status)
+}
+
+/// Returns the requests to try after a range was refused: for the whole object, and for a short part. In the
+/// middle of an object the part comes first, because it keeps what has arrived.
+pub(super) fn instead_of_range(request: &FetchRequest) -> Vec<FetchRequest> {
+    let mut ranges = vec![None];
+    if let Some(range) = request.range.as_ref().filter(|_| asked_bytes(request) > SHORT_RANGE_BYTES) {
+        ranges.insert(usize::from(range.start == 0), Some(range.start..range.start + SHORT_RANGE_BYTES));
+    }
+    ranges.into_iter().map(|range| FetchRequest { range, ..request.clone() }).collect()
+}
+
+/// Returns true if the response to one of these requests replaces the refusal. One to a short range must not look
+/// like the whole object, because the caller does not know that less was asked for.
+pub(super) fn replaces_refusal(instead: &FetchRequest, status: StatusCode, headers: &HeaderMap) -> bool {
+    if !status.is_success() {
+        return !refuses(status);
+    }
+    instead.range.is_none()
+        || matches!(extent(status, content_length(headers), headers), Ok(Extent::Part(..)))
+}
+
+fn refuses(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 403 | 413 | 501)
+}
+
+/// Returns the length of the requested range, or 0 if there is none.
+pub(super) fn asked_bytes(request: &FetchRequest) -> u64 {
+    request.range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start))
+}
+
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    parse_digits(headers.get(CONTENT_LENGTH)?.to_str().ok()?.trim())
+}
+
+fn content_range_text(headers: &HeaderMap) -> &str {
+    headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Checks the version of a part, because only parts of the same version are ever joined.
@@ -113,7 +164,7 @@ enum Extent {
 /// Returns how much of an object a response has. The headers count more than the status: some servers send a
 /// whole object with 206, and some a part with 200.
 fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> SourceResult<Extent> {
-    let text = headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let text = content_range_text(headers);
     let is_partial = status == StatusCode::PARTIAL_CONTENT;
     let Some((sent, total)) = content_range(text, declared) else {
         if is_partial {

@@ -66,14 +66,23 @@ impl HttpSource {
         get.await.map_err(|error| about(&url, error))
     }
 
-    /// Sends a request, and checks the response. `url` becomes the one that the response comes from.
+    /// Sends a request, and checks the response. If that may be an undeclared part, or refuses only the range, the
+    /// object is asked for in other ways. `url` becomes the one that the response comes from.
     async fn ask(&self, request: &FetchRequest, url: &mut Url) -> SourceResult<(Accepted, Response)> {
-        let length = request.range.as_ref().map_or(0, |range| range.end.saturating_sub(range.start));
-        let mut response = self.follow(length >= BULK_BYTES_MIN, url, conditions(request)?).await?;
+        let is_long = answer::asked_bytes(request) >= BULK_BYTES_MIN;
+        let mut response = self.follow(is_long, url, conditions(request)?).await?;
         if answer::may_be_part(request, response.status(), response.headers()) {
             drop(response);
             let whole = FetchRequest { range: None, ..request.clone() };
-            response = self.follow(length >= BULK_BYTES_MIN, url, conditions(&whole)?).await?;
+            response = self.follow(is_long, url, conditions(&whole)?).await?;
+        } else if answer::may_refuse_range(request, response.status()) {
+            for instead in answer::instead_of_range(request) {
+                let other = self.follow(is_long, url, conditions(&instead)?).await?;
+                if answer::replaces_refusal(&instead, other.status(), other.headers()) {
+                    response = other;
+                    break;
+                }
+            }
         }
         let accepted = answer::judge(request, response.status(), response.headers(), self.clock.wall())?;
         Ok((accepted, response))

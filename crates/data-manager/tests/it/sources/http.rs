@@ -113,6 +113,49 @@ async fn a_range_that_is_obeyed_without_a_word_is_not_taken_for_the_whole_object
 }
 
 #[tokio::test]
+async fn a_range_that_is_obeyed_with_a_malformed_header_is_not_taken_for_the_whole_object() {
+    let length = |head: &str| if head.to_lowercase().contains("range: bytes") { 123_456 } else { 150_000 };
+    let headers = ["Content-Range: 0-123455"];
+    let server = Server::start(move |head| answer("200 OK", &headers, &"x".repeat(length(head)))).await;
+    let request = FetchRequest { range: Some(0..123_456), ..whole(at(&server, "/a")) };
+    assert_eq!(fetch(request).await.expect("an answer").total, Some(150_000));
+}
+
+/// Returns a server that forbids everything but ranges of one mebibyte, and answers those like this.
+async fn with_short_ranges(status: &'static str, header: &'static str) -> Server {
+    Server::start(move |head| {
+        let head = head.to_lowercase();
+        if ["bytes=0-1048575\r", "bytes=1048576-2097151\r"].iter().any(|range| head.contains(range)) {
+            answer(status, &[header], &"x".repeat(1 << 20))
+        } else {
+            answer("403 Forbidden", &[], "")
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_refusal_in_the_middle_of_an_object_is_followed_by_a_short_range_at_once() {
+    let server =
+        with_short_ranges("206 Partial Content", "Content-Range: bytes 1048576-2097151/9000000").await;
+    let request = FetchRequest { range: Some(1 << 20..9_000_000), ..whole(at(&server, "/a")) };
+    let response = fetch(request).await.expect("an answer");
+    assert_eq!((response.offset, response.length, server.requests().len()), (1 << 20, Some(1 << 20), 2));
+}
+
+#[tokio::test]
+async fn a_short_range_after_a_refusal_is_not_taken_for_the_whole_object() {
+    for (status, header) in
+        [("200 OK", ETAG), ("206 Partial Content", "Content-Range: bytes 0-1048575/1048576")]
+    {
+        let server = with_short_ranges(status, header).await;
+        let request = FetchRequest { range: Some(0..9_000_000), ..whole(at(&server, "/a")) };
+        let error = fetch(request).await.expect_err(status);
+        assert!(error.message.contains("403") && server.requests().len() == 3, "{error}");
+    }
+}
+
+#[tokio::test]
 async fn weak_and_malformed_versions_are_none() {
     for etag in ["ETag: W/\"v1\"", "ETag: v1", "ETag: \"a\"b\"", "X: y"] {
         let server = Server::start(move |_| answer("200 OK", &[etag], "0")).await;
