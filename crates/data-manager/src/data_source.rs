@@ -121,7 +121,8 @@ pub struct FetchRequest {
 pub struct FetchResponse {
     /// The offset in the object where the body begins.
     pub offset: u64,
-    /// The length of the whole object in bytes, if known.
+    /// The length of the whole object in bytes, if known. If a response to a range lacks it, the hold may ask again
+    /// without a range, because it cannot tell a part from the whole.
     pub total: Option<u64>,
     /// The length of the body in bytes, if known.
     pub length: Option<u64>,

@@ -76,7 +76,7 @@ fn a_bare_part_from_an_object_store_is_not_taken_for_the_whole_file() {
     let stock = Stock::new(1, &[("long.parquet", (33 << 20) + 5)]);
     let world = stocked(std::slice::from_ref(&stock));
     world.origin.set_fault("", Plan::always(Fault::BarePart { bytes_max: u64::MAX }));
-    let endpoint = world.origin.url("").to_string();
+    let endpoint = world.origin.url("");
     let variables = [
         ("AWS_ENDPOINT", endpoint.trim_end_matches('/')),
         ("AWS_ALLOW_HTTP", "true"),
