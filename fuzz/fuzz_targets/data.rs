@@ -3,6 +3,7 @@
 #![no_main]
 
 #[path = "../../crates/rtrans/tests/hostile/drive.rs"]
+#[expect(dead_code, reason = "each target fuzzes only some of the parts")]
 mod drive;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
