@@ -268,6 +268,11 @@ impl Part {
                 // New items are allowed, and nothing else, whatever the version numbers say.
                 command.args(["semver-checks", "--baseline-rev", commit, "--release-type", "minor"]);
                 command.args(RELEASED.iter().flat_map(|package| ["--package", package]));
+                // The tool builds each crate twice, each time in a new directory. With this they share their
+                // dependencies. The descriptions that it compares stay apart.
+                let target = tools::target_directory(&tools::metadata(root)?)?;
+                command.env("CARGO_BUILD_BUILD_DIR", target.join("semver-checks/build"));
+                command.env("CARGO_PROFILE_DEV_DEBUG", "false");
                 return tools::run(command.env("PATH", toolbox.path())).map(|()| Outcome::Done);
             }
             Tests::External(tests) | Tests::Mounting(tests) => tests,
