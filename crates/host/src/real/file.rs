@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use rustix::fs::{
-    Advice, AtFlags, CWD, FallocateFlags, FileType, IFlags, Mode, OFlags, Stat, Statx, StatxFlags, fadvise,
-    fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open, statat,
-    statx,
+    Advice, AtFlags, CWD, FallocateFlags, FileType, IFlags, Mode, OFlags, SeekFrom, Stat, Statx, StatxFlags,
+    fadvise, fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open,
+    seek, statat, statx,
 };
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
@@ -84,7 +84,10 @@ impl Content for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.ask(StatxFlags::SIZE, |stat| stat.stx_size, |stat| u64::try_from(stat.st_size).unwrap_or(0))
+        // The log asks with every commit, and this is the cheapest call. Nothing uses the offset that it moves.
+        seek(&self.file, SeekFrom::End(0)).or_else(|_| {
+            self.ask(StatxFlags::SIZE, |stat| stat.stx_size, |stat| u64::try_from(stat.st_size).unwrap_or(0))
+        })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

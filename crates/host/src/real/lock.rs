@@ -14,7 +14,7 @@ use rustix::fs::{
     AtFlags, FlockOperation, Mode, OFlags, StatxFlags, flock, fstat, ftruncate, open, openat, readlink,
     statx, unlinkat,
 };
-use rustix::io::{Errno, pread, pwrite, read, retry_on_intr};
+use rustix::io::{Errno, ioctl_fionread, pread, pwrite, read, retry_on_intr};
 use rustix::process::{Pid, test_kill_process};
 
 use crate::clock::Clock;
@@ -230,7 +230,9 @@ impl RootLock {
 
     fn has_events(&self) -> bool {
         let Some(events) = &self.events else { return true };
-        !matches!(read(events, &mut [MaybeUninit::uninit(); EVENT_BYTES][..]), Err(Errno::AGAIN))
+        // Nearly always there are none, and asking for their length is cheaper than a read that finds nothing.
+        ioctl_fionread(events) != Ok(0)
+            && !matches!(read(events, &mut [MaybeUninit::uninit(); EVENT_BYTES][..]), Err(Errno::AGAIN))
     }
 
     fn check(&self) -> Result<(), Lost> {
