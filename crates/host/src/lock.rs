@@ -24,6 +24,8 @@ pub(crate) trait Held: fmt::Debug + Send + Sync {
 
     fn follow(&self, _dir: &Path) {}
 
+    fn stop_watching(&mut self) {}
+
     fn rest(&mut self) {}
 
     fn wake(&mut self) -> Result<(), Lost> {
@@ -60,11 +62,20 @@ impl DirLock {
         self.held.follow(dir);
     }
 
-    /// Gives up the file handles of the lock of a tree. The log needs this, so that a program can have more logs than
-    /// handles. Until [`DirLock::wake`], nothing may be written, and every look fails.
+    /// Ends the watches of the lock, which takes the system some milliseconds. Every later look is a complete one. The
+    /// log needs this, so that its readers do not wait that long while the lock is dropped.
+    pub fn stop_watching(&mut self) {
+        self.held.stop_watching();
+    }
+
+    /// Gives up the file handles of the lock. The log needs this, so that a program can have more logs and consumers
+    /// than handles. The file stays locked, because a map of it keeps it open.
     ///
-    /// The file stays locked, because a map of it keeps it open. The directory does not, so another owner gets in if
-    /// the file is deleted, or cannot be mapped.
+    /// The directory of a tree does not, so another owner gets in if the file is deleted, or cannot be mapped. Until
+    /// [`DirLock::wake`], nothing may be written to the tree, and every look fails.
+    ///
+    /// The lock of a single file needs no waking, and keeps its handle if the file cannot be mapped. Dropping it waits,
+    /// for a second at most, until programs that other threads are just starting have let go of the file.
     pub fn rest(&mut self) {
         self.held.rest();
     }

@@ -1,4 +1,6 @@
-//! The locks of the machine: [`RealLock`] is that of a file, and [`RootLock`] that of a whole tree.
+//! The locks of the machine: [`FileLock`] is that of a file, and [`RootLock`] that of a whole tree.
+
+mod of_file;
 
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -22,6 +24,8 @@ use crate::lock::{Held, LockError, Lost};
 use crate::mapped::Mapped;
 use crate::mutex::locked;
 use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, is_remote, leads_to};
+
+pub(crate) use of_file::FileLock;
 
 /// How long to wait for the directory, because programs that clean temporary files lock one for a moment.
 const BUSY_MAX: Duration = Duration::from_secs(1);
@@ -69,6 +73,12 @@ impl Held for TreeLock {
     fn follow(&self, dir: &Path) {
         if let TreeLock::Awake(lock) = self {
             lock.follow(dir);
+        }
+    }
+
+    fn stop_watching(&mut self) {
+        if let TreeLock::Awake(lock) = self {
+            lock.events = None;
         }
     }
 
@@ -426,8 +436,6 @@ pub(crate) struct RealLock {
     file: Flocked,
     signature: String,
 }
-
-impl Held for RealLock {}
 
 impl RealLock {
     pub(crate) fn take(file: OwnedFd) -> Result<RealLock, LockError> {

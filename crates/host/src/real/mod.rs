@@ -34,7 +34,7 @@ use crate::media::{Content, Media, Onto};
 use crate::real::beneath::Beneath;
 use crate::real::file::{RealFile, regular};
 use crate::real::file_owner::{FileOwner, ForeignOwner};
-use crate::real::lock::{RealLock, RootLock, TreeLock};
+use crate::real::lock::{FileLock, RealLock, RootLock, TreeLock};
 use crate::watch::Events;
 
 use file::{inode_of, leads_to};
@@ -267,7 +267,8 @@ impl Media for Real {
 
     fn lock(&self, path: &Path) -> Result<DirLock, LockError> {
         let file = self.open_or_create(path).and_then(regular).map_err(LockError::Io)?;
-        Ok(DirLock { held: Box::new(RealLock::take(file.into())?) })
+        let lock = FileLock::Open { lock: RealLock::take(file.into())?, path: self.root.join(path) };
+        Ok(DirLock { held: Box::new(lock) })
     }
 
     fn lock_tree(&self, path: &Path) -> Result<DirLock, LockError> {

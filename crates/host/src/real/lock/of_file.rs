@@ -1,0 +1,59 @@
+//! `FileLock`: the lock of a single file, with or without its handle.
+
+use std::path::PathBuf;
+use std::{io, process};
+
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
+use rustix::io::{Errno, retry_on_intr};
+
+use super::{BUSY_MAX, Flocked, RealLock, retry_for, text_of};
+use crate::lock::Held;
+use crate::mapped::Mapped;
+
+/// The lock of a single file.
+#[derive(Debug)]
+pub(crate) enum FileLock {
+    Open { lock: RealLock, path: PathBuf },
+    Resting { _lock: MappedLock },
+}
+
+/// A lock that has no handle.
+#[derive(Debug)]
+pub(crate) struct MappedLock {
+    /// Keeps the file open, and so locked. It is never read.
+    map: Option<Mapped>,
+    path: PathBuf,
+    signature: String,
+    /// The process that has taken the lock. A fork that drops its copy does not wait for the end of the lock.
+    pid: Option<u32>,
+}
+
+impl Held for FileLock {
+    fn rest(&mut self) {
+        if let FileLock::Open { lock, path } = self
+            && let Ok(map) = Mapped::new(&lock.file.file, 1)
+        {
+            let (path, signature, pid) = (path.clone(), lock.signature.clone(), lock.file.pid.take());
+            *self = FileLock::Resting { _lock: MappedLock { map: Some(map), path, signature, pid } };
+        }
+    }
+}
+
+impl Drop for MappedLock {
+    /// Ends the lock, and makes sure that it has ended. There is no handle to unlock it by, and a program that another
+    /// thread is just starting may have a copy of the former handle or of the map for a moment.
+    fn drop(&mut self) {
+        self.map = None;
+        if self.pid != Some(process::id()) {
+            return;
+        }
+        let how = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let Ok(file) = open(&self.path, how, Mode::empty()).map(Flocked::new) else { return };
+        let has_ended = || {
+            text_of(&file).as_ref() != Some(&self.signature)
+                || retry_on_intr(|| flock(&file, FlockOperation::NonBlockingLockExclusive))
+                    != Err(Errno::WOULDBLOCK)
+        };
+        drop(retry_for(BUSY_MAX, || io::Result::Ok(has_ended().then_some(()))));
+    }
+}
