@@ -47,6 +47,12 @@ impl<T: Send + 'static> Errand<T> {
         errand
     }
 
+    /// Returns an errand that has its result already.
+    pub(crate) fn done(result: T) -> Errand<T> {
+        let state = Mutex::new(State { result: Some(Ok(result)), waker: None });
+        Errand { shared: Arc::new(Shared { state, done: Condvar::new() }) }
+    }
+
     /// Waits for the result in this thread.
     pub(crate) fn wait(self) -> T {
         let mut state = locked(&self.shared.state);

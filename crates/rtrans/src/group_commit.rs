@@ -17,26 +17,33 @@
 //! | [`admission`] | how an entry gets into the open round, and waits for room |
 //! | [`reservation`] | work that needs the store for itself: trims, rollbacks, resting, closing |
 //! | [`own_thread`] | the thread that leads the rounds of tickets, for as long as there are some |
+//! | [`ending`] | why the log has ended, which all calls return from then on |
+//! | [`settled`] | the positions of consumers, for callers that must not wait for a round |
 
 mod admission;
+mod ending;
 mod own_thread;
 mod queue;
 mod reservation;
 mod round;
+mod settled;
 mod unclaimed;
 
 use std::sync::{Arc, PoisonError, Weak};
 
 use host::Clock;
 
+use crate::control::LogState;
 use crate::error::Error;
 use crate::format2::jobs::BackgroundJobs;
 use crate::frame::Outgoing;
+use crate::group_commit::ending::Ending;
 pub(crate) use crate::group_commit::queue::{Entry, Queued};
 use crate::group_commit::queue::{Queue, Turn};
 use crate::group_commit::round::{Outcome, Signal};
 use crate::ids::TransId;
 use crate::metrics::{Metrics, Times};
+use crate::name_locks::NameLocks;
 use crate::options::{Level, Options};
 use crate::store::Store;
 use crate::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -76,6 +83,9 @@ pub(crate) struct Commit {
     wakes: Times,
     /// Wakes followers after each round that had records.
     pub(crate) moved: Signal,
+    pub(crate) ending: Ending,
+    /// The names of the log's consumers, which are given up with its directory.
+    pub(crate) names: Arc<NameLocks>,
 }
 
 impl Commit {
@@ -101,6 +111,8 @@ impl Commit {
             syncs: Times::default(),
             wakes: Times::default(),
             moved: Signal::default(),
+            ending: Ending::default(),
+            names: Arc::default(),
         })
     }
 
@@ -190,14 +202,31 @@ impl Commit {
 
     /// Waits until everything that was put in so far has reached a level.
     pub(crate) fn flush(&self, level: Level) -> Result<(), Error> {
-        if level < Level::Disk && (!self.is_pending.load(Ordering::Acquire) || self.failure().is_some()) {
-            return Ok(());
+        if level < Level::Disk && !self.is_pending.load(Ordering::Acquire) {
+            return self.expect_open();
         }
-        match self.put_and_wait(Entry { level, ..Entry::default() }) {
-            // The log was closed meanwhile, which has made its records readable.
-            Err(Error::Closed) if level < Level::Disk => Ok(()),
-            flushed => flushed.map(drop),
+        self.put_and_wait(Entry { level, ..Entry::default() }).map(drop)
+    }
+
+    /// Puts in a position that makes trims keep more than before, and waits until it is durable.
+    pub(crate) fn hold_back(&self, entry: Entry<'_>) -> Result<(), Error> {
+        self.queue().holding_back += 1;
+        let done = self.put_and_wait(entry);
+        self.queue().holding_back -= 1;
+        done.map(drop)
+    }
+
+    /// Calls `read` with the positions and the timelines after the last round. It waits for the round under way only
+    /// during [`Commit::hold_back`], because its caller may choose a trim by them.
+    pub(crate) fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
+        let queue = self.queue();
+        if queue.holding_back > 0 {
+            drop(queue);
+            return self.ask(|store| read(store.state()));
         }
+        let answer = read(&queue.settled.state);
+        drop(queue);
+        self.expect_open().map(|()| answer)
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -207,17 +236,13 @@ impl Commit {
 
     /// Returns why the log accepts nothing any more; `None` while it does.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.queue().failure.clone()
+        self.ending.get().cloned()
     }
 
     /// Returns the error of [`Commit::failure`], if there is one.
+    #[inline]
     pub(crate) fn expect_open(&self) -> Result<(), Error> {
-        self.failure().map_or(Ok(()), Err)
-    }
-
-    /// Returns why no more records will become readable. It takes no lock while they still may.
-    pub(crate) fn end(&self) -> Option<Error> {
-        self.moved.is_ended().then(|| self.failure()).flatten()
+        self.ending.get().map_or(Ok(()), |why| Err(why.clone()))
     }
 
     /// Leads one round, and wakes the leader of the next one.
@@ -283,10 +308,14 @@ impl Commit {
             self.jobs.put(store.take_jobs());
         }
         let error = error.map(Error::poison);
+        if let Some(error) = error.as_ref().filter(|error| error.ends_writing()) {
+            self.end(&mut store, error);
+        }
         let mut queue = self.queue();
         queue.metrics.sync_waiters += synced.map_or(0, |_| waiters.len() as u64);
         queue.delay.note(waiters.len(), store.next().saturating_sub(before), synced.unwrap_or_default());
         queue.store = Some(store);
+        queue.settled.end_round();
         let later = error.as_ref().map(|error| queue.fail(error, tickets_need > upto));
         queue.renumber();
         if self.is_pending.load(Ordering::Relaxed) {
@@ -296,7 +325,6 @@ impl Commit {
         let has_ended = queue.failure.is_some();
         drop(queue);
         if has_ended {
-            // Before the callers learn of the failure, so that their next read finds it too.
             self.moved.end();
         }
         let claim = later.as_ref().and_then(|(_, _, claim)| *claim);
@@ -345,6 +373,7 @@ impl Commit {
         if is_written {
             queue.metrics.records += batch.count();
             queue.metrics.bytes += batch.payload_bytes();
+            queue.settled.note_written(batch.controls);
         }
         queue.bytes -= batch.pushed;
         if queue.spare.len() < BUFFERS_MAX && batch.buffer.capacity() <= BUFFER_BYTES_MAX {

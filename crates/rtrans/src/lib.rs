@@ -29,7 +29,7 @@
 //! # Many logs
 //!
 //! An idle log has no thread, and a small one takes a quarter of a mebibyte of disk. After [`Log::rest`] it has no file
-//! handle either.
+//! handle either, and neither have its open consumers. A write or a commit takes the handles again, until the next rest.
 //!
 //! # Features
 //!
@@ -38,7 +38,8 @@
 //! - `serde` serialises ids, records and reports.
 //!
 //! No future waits for a sync in the thread that polls it, except with [`Threads::None`], where callers do all the work.
-//! Records are read in that thread, usually from the page cache.
+//! Records are read in that thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] answer
+//! from memory. Dropping the last clone of an open log waits for its syncs, so await `Log::close_async` first.
 
 mod append;
 mod append_key;

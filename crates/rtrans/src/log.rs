@@ -42,7 +42,12 @@ use crate::unshare::unshare;
 
 /// A log that is open for writing.
 ///
-/// Clones are cheap and share the log, which is closed when the last of them is dropped.
+/// Clones are cheap and share the log, which is closed when the last of them is dropped. That drop waits for up to two
+/// syncs, so that the directory can be opened again right after it. A task awaits `close_async` first.
+///
+/// A log ends when it is closed, or when it fails (see [`Log::failure`]). From then on, every call of its clones, its
+/// readers and its consumers that can return an error returns the reason, and the directory can be opened again. Calls
+/// that cannot, such as [`Log::last`], say what was true at the end.
 ///
 /// ```
 /// use rtrans::{Log, Options, TransId, TypeNo};
@@ -67,8 +72,8 @@ pub(crate) struct Inner {
     reader: Reader,
     pub(crate) commit: Arc<Commit>,
     recovery: Recovery,
-    /// Held while the log is being closed, so that a second caller does not return before the first is done.
-    closing: Mutex<()>,
+    /// The result of closing the log. It is locked meanwhile, so that a second caller does not return before the first.
+    closed: Mutex<Option<Result<(), Error>>>,
 }
 
 impl Log {
@@ -132,7 +137,7 @@ impl Log {
         // This comes after all that can fail, so that no job writes to a log that is no longer locked.
         jobs.put(first_jobs);
         let reader = Reader::new(segments, parameters, Source::Commit(Arc::clone(&commit)));
-        Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closing: Mutex::new(()) }) })
+        Ok(Log { inner: Arc::new(Inner { reader, commit, recovery, closed: Mutex::new(None) }) })
     }
 
     /// Returns what was found and repaired when the log was opened.
@@ -259,7 +264,8 @@ impl Log {
     ///
     /// The log stays open. The next call that writes takes again what it needs, and fails with [`Error::NoHandles`] if
     /// it cannot, which does no harm. Reads leave the log at rest, though those of format 1 keep their files open until
-    /// this is called again. Each open consumer keeps one handle.
+    /// this is called again. Open consumers keep no handle, but their commits are writes, and so is the first read of
+    /// a new one.
     ///
     /// The log also stays locked, so a second writer is refused. One can get in only if the file `LOCK` is deleted
     /// meanwhile, or if the file system cannot map it into memory. This writer then finds the other one's traces before
@@ -271,7 +277,8 @@ impl Log {
         self.inner.commit.rest()
     }
 
-    /// Returns the reader, which can be cloned. After the log is closed, it still reads the records up to there.
+    /// Returns the reader, which can be cloned. It ends with the log: use [`Reader::open`] to read a log that is closed
+    /// or has failed.
     pub fn reader(&self) -> &Reader {
         &self.inner.reader
     }
@@ -391,37 +398,40 @@ impl Log {
         self.inner.commit.metrics()
     }
 
-    /// Returns why the log accepts no more records; `None` while it does.
+    /// Returns why the log has ended; `None` while it is open.
+    ///
+    /// That is [`Error::Closed`], or a failure: [`Error::Poisoned`], [`Error::Replaced`] or [`Error::Locked`]. A log that
+    /// has failed has given up its directory and the names of its consumers, so it can be opened again without a close.
     pub fn failure(&self) -> Option<Error> {
         self.inner.commit.failure()
     }
 
-    /// Makes all records durable and closes the log. A log that has failed is closed too.
+    /// Makes all records durable and closes the log. It is closed even if this returns an error.
     ///
     /// When this returns, the directory and the names of its consumers can be opened again, in any process. Clones of
-    /// the handle and old consumers can write nothing. Followers and consumers get the records that are left, and then
-    /// [`Error::Closed`] or the failure.
+    /// the handle, readers, followers and consumers get [`Error::Closed`], even if there are records that they have not
+    /// read. Closing another clone does nothing, and returns the same result.
     ///
-    /// Dropping the last clone does the same, but reports no error.
+    /// Dropping the last clone does the same, and waits as long, but reports no error.
     ///
     /// # Errors
-    /// As of [`Log::append`], for records that could not be written, now or by a [`Ticket`] that has not returned
-    /// its failure.
+    /// That of [`Log::failure`] if the log has failed. As of [`Log::append`], for records that could not be written, now
+    /// or by a [`Ticket`] that has not returned its failure. A resting log is closed without a free file handle too.
     pub fn close(self) -> Result<(), Error> {
         self.inner.close()
     }
 
-    /// Like [`Log::close`], but does not block its thread. Once it was polled, the log is closed even if the future is
-    /// dropped.
+    /// Like [`Log::close`], but does not block its thread. The closing begins with this call, and continues even if the
+    /// future is dropped. The directory is free when the future is ready.
     ///
     /// # Errors
     /// As of [`Log::close`].
     #[cfg(feature = "async")]
-    pub async fn close_async(self) -> Result<(), Error> {
-        if self.inner.commit.options.threads == Threads::None {
-            return self.close();
+    pub fn close_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
+        match self.inner.commit.options.threads {
+            Threads::None => Errand::done(self.close()),
+            Threads::Own => Errand::start(&errand::worker(), move || self.close()),
         }
-        Errand::start(&errand::worker(), move || self.close()).await
     }
 
     pub(crate) fn disk(&self) -> &Disk {
@@ -488,15 +498,8 @@ impl fmt::Debug for Log {
 
 impl Inner {
     fn close(&self) -> Result<(), Error> {
-        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Error::Closed) = self.commit.failure() {
-            return Ok(());
-        }
-        let finished = self.commit.finish();
-        // The names come first, so that whoever gets the directory finds them free.
-        self.reader.names.close();
-        self.commit.close();
-        finished.and(self.commit.expect_claimed())
+        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        closed.get_or_insert_with(|| self.commit.close().and(self.commit.expect_claimed())).clone()
     }
 }
 

@@ -1,5 +1,5 @@
-//! The locks by which a consumer has its name for itself. Closing a log ends those of its consumers, even if they
-//! still exist, so that their names can be used again at once.
+//! The locks by which a consumer has its name for itself. They keep no file handle. The end of a log ends those of
+//! its consumers, even if they still exist, so that their names can be used again at once.
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, Weak};
@@ -22,7 +22,7 @@ pub(crate) struct NameLocks {
 #[derive(Debug, Default)]
 struct Taken {
     locks: Vec<Weak<NameLock>>,
-    /// The log is closed, so no more locks are given out.
+    /// The log has ended, so no more locks are given out.
     is_closed: bool,
 }
 
@@ -52,12 +52,13 @@ impl NameLocks {
             return Err(Error::Closed);
         }
         disk.ensure_dir(Path::new(LOCKS))?;
-        let lock = disk.lock(&Path::new(LOCKS).join(name.as_str())).map_err(|error| match error {
+        let mut lock = disk.lock(&Path::new(LOCKS).join(name.as_str())).map_err(|error| match error {
             LockError::Held { pid } => {
                 Error::busy_consumer(pid, &disk.root().join(TRANSID).join(name.as_str()))
             }
             LockError::Io(error) => error.into(),
         })?;
+        lock.rest();
         let lock = Arc::new(NameLock {
             name: name.clone(),
             lock: Mutex::new(Some(lock)),
@@ -75,13 +76,18 @@ impl NameLocks {
         self.all().iter().for_each(|lock| lock.release());
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        locked(&self.taken).is_closed
+    }
+
     fn all(&self) -> Vec<Arc<NameLock>> {
         locked(&self.taken).locks.iter().filter_map(Weak::upgrade).collect()
     }
 }
 
 impl NameLock {
-    /// Calls `write` unless the lock has ended, and keeps the lock meanwhile.
+    /// Calls `write` unless the lock has ended, and keeps the lock meanwhile. It must not wait for a group commit,
+    /// because one that fails ends this lock.
     pub(crate) fn while_held<T>(&self, write: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         let lock = locked(&self.lock);
         if lock.is_some() { write() } else { Err(Error::Closed) }

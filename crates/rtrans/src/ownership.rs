@@ -39,6 +39,11 @@ impl Ownership {
         Ok(self.disk.wake()?)
     }
 
+    /// Does the slow part of [`Ownership::release`]. The directory stays locked.
+    pub(crate) fn prepare_release(&mut self) {
+        self.lock.iter_mut().for_each(DirLock::stop_watching);
+    }
+
     /// Unlocks the directory. Every later check fails.
     pub(crate) fn release(&mut self) {
         self.lock = None;

@@ -6,6 +6,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use super::round::Round;
+use super::settled::Settled;
 use super::unclaimed::Unclaimed;
 use crate::append::Appended;
 use crate::append_key::KeyedAppend;
@@ -46,6 +47,9 @@ pub(crate) struct Queue {
     pub(crate) epoch: u64,
     /// The first record that is not trimmed.
     pub(crate) first: u64,
+    pub(crate) settled: Settled,
+    /// How many callers wait for a position that makes trims keep more than the settled ones do.
+    pub(crate) holding_back: usize,
     /// All counters but those of times.
     pub(crate) metrics: Metrics,
     /// Why the log accepts nothing any more.
@@ -138,6 +142,7 @@ impl Queue {
             level: Level::Os,
             epoch: store.state().epoch,
             first: store.state().first,
+            settled: Settled::of(store.state()),
             store: Some(store),
             ..Queue::default()
         }

@@ -5,6 +5,7 @@ use std::sync::PoisonError;
 use super::Commit;
 use super::queue::{Queue, Turn};
 use super::round::Outcome;
+use super::settled::Settled;
 use crate::error::Error;
 use crate::options::Level;
 use crate::store::Store;
@@ -29,20 +30,16 @@ impl Commit {
         self.reserve(Turn::Exclusive, |store| self.work_on(store, work))
     }
 
-    /// Calls `inspect` with the store between two rounds, also after a failure. It runs under the queue's lock.
-    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Store) -> T) -> Result<T, Error> {
+    /// Calls `question` with the store between two rounds. It runs under the queue's lock.
+    ///
+    /// # Errors
+    /// If the log has ended. What the store says then may never have been durable, or another writer may have changed it.
+    pub(crate) fn ask<T>(&self, question: impl FnOnce(&Store) -> T) -> Result<T, Error> {
         let mut queue = self.wait_for_store();
         queue.exclusive_waiters -= 1;
-        let inspected = queue.store.as_ref().map(inspect);
+        let answer = queue.store.as_ref().map(question);
         self.hand_over(queue);
-        inspected.ok_or(Error::Closed)
-    }
-
-    /// Like [`Commit::inspect`], but fails if the log is closed or has failed. What the store says then may never have
-    /// been durable, or another writer may have changed it.
-    pub(crate) fn ask<T>(&self, question: impl FnOnce(&Store) -> T) -> Result<T, Error> {
-        let answer = self.inspect(question);
-        self.expect_open().and(answer)
+        self.expect_open().and(answer.ok_or(Error::Closed))
     }
 
     /// Makes everything durable, and gives up all file handles and buffers. The next write takes them again.
@@ -72,31 +69,43 @@ impl Commit {
         Ok(())
     }
 
-    /// Refuses new entries, makes all others durable, and notes in `tail` that the log ends here.
-    pub(crate) fn finish(&self) -> Result<(), Error> {
+    /// Refuses new entries, makes all others durable, and ends the log and its threads, even if that fails.
+    pub(crate) fn close(&self) -> Result<(), Error> {
         self.queue().is_closing = true;
         let finished = self.reserve(Turn::Exclusive, |store| {
-            self.work_on(store, Store::finish)?;
-            // Without the note the next start takes longer, and finds the same.
-            drop(self.tail.write_durably(&Tail { is_clean: true, ..store.tail() }));
-            self.queue().failure.get_or_insert(Error::Closed);
-            Ok(())
+            let finished = self.finish(store).map_err(Error::poison);
+            let failure = finished.as_ref().err().filter(|error| error.ends_writing());
+            self.end(store, failure.unwrap_or(&Error::Closed));
+            finished
         });
-        finished.map_err(Error::poison)
-    }
-
-    /// Accepts nothing from now on, ends the log's threads, and unlocks its directory. Nothing is written after that.
-    pub(crate) fn close(&self) {
-        self.queue().is_closing = true;
-        // This work cannot fail.
-        drop(self.reserve(Turn::Exclusive, |store| {
-            self.queue().failure.get_or_insert(Error::Closed);
-            self.close_files(store);
-            store.ownership().release();
-            Ok(())
-        }));
         self.end_thread();
         self.queue().free_buffers();
+        finished
+    }
+
+    /// Makes everything durable, and notes in `tail` that the log ends here. Without the note the next start takes
+    /// longer, and finds the same.
+    fn finish(&self, store: &mut Store) -> Result<(), Error> {
+        match self.work_on(store, Store::finish) {
+            // The log still rests, so everything is durable.
+            Err(Error::NoHandles(_)) if store.ownership().is_resting => return Ok(()),
+            finished => finished?,
+        }
+        drop(self.tail.write_durably(&Tail { is_clean: true, ..store.tail() }));
+        Ok(())
+    }
+
+    /// Gives up the files, the names of consumers and the directory, unless the log has ended. Nothing is written after
+    /// that, and every call returns `why`.
+    pub(super) fn end(&self, store: &mut Store, why: &Error) {
+        if self.ending.get().is_some() {
+            return;
+        }
+        self.close_files(store);
+        // The names come first, so that whoever gets the directory finds them free.
+        self.names.close();
+        store.ownership().prepare_release();
+        self.ending.end(why, || store.ownership().release());
     }
 
     fn close_files(&self, store: &mut Store) {
@@ -137,14 +146,15 @@ impl Commit {
         let before = store.next();
         let done = work(&mut store);
         let has_moved = store.next() != before;
-        let mut queue = self.queue();
-        (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
-        queue.store = Some(store);
         if let Some(error) =
             done.as_ref().err().map(|error| error.clone().poison()).filter(Error::ends_writing)
         {
-            queue.failure.get_or_insert(error);
+            self.end(&mut store, &error);
         }
+        let (settled, failure) = (Settled::of(store.state()), self.failure());
+        let mut queue = self.queue();
+        (queue.epoch, queue.first) = (store.state().epoch, store.state().first);
+        (queue.store, queue.settled, queue.failure) = (Some(store), settled, failure);
         // Entries that came during the work fail with it.
         let failed = queue.failure.clone().map(|error| (queue.fail(&error, false), error));
         queue.renumber();

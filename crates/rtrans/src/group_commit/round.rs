@@ -134,10 +134,6 @@ impl Signal {
         self.notify_all();
     }
 
-    pub(crate) fn is_ended(&self) -> bool {
-        self.is_ended.load(Ordering::Acquire)
-    }
-
     /// Waits until it is notified, unless `is_there` says that there is something to see; at most for
     /// `timeout`. Returns whether that is over.
     pub(crate) fn wait(&self, timeout: Duration, is_there: impl Fn() -> bool) -> bool {

@@ -177,18 +177,17 @@ impl Log {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Closed`] if it was stopped or the log was closed, and those of [`check`](crate::check()).
+    /// [`Error::Closed`] if it was stopped, that of [`Log::failure`], and those of [`check`](crate::check()).
     pub fn scrub(&self, scrub: &Scrub) -> Result<Findings, Error> {
         let clock = Clock::system();
         let began = clock.monotonic();
-        check_watched(self.disk(), &mut |progress: CheckProgress| {
-            if matches!(self.failure(), Some(Error::Closed)) {
-                return Err(Error::Closed);
-            }
+        let mut pace = |progress: CheckProgress| {
+            self.reader().expect_open()?;
             let due =
                 scrub.bytes_per_second_max.map_or(Duration::ZERO, |rate| time_for(progress.bytes_done, rate));
             scrub.stop.pause(due.saturating_sub(clock.monotonic().saturating_sub(began)))
-        })
+        };
+        self.reader().while_open(|| check_watched(self.disk(), &mut pace))
     }
 }
 

@@ -69,6 +69,7 @@ pub fn import(from_dir: impl AsRef<Path>, to: &Log) -> Result<Imported, Error> {
 
 /// Appends all records that a reader sees to a log. See [`import`].
 pub fn import_from(from: &Reader, to: &Log) -> Result<Imported, Error> {
+    to.reader().refresh()?;
     resume_import(from, to, to.next_id().previous())
 }
 

@@ -102,6 +102,7 @@ impl Log {
     /// # Errors
     /// Those of [`Log::retain`].
     pub fn first_kept(&self, policy: &Retention) -> Result<Option<TransId>, Error> {
+        self.reader().expect_open()?;
         let (first, next) = self.reader().segments.bounds();
         let mut keep_from = first;
         if let Some(records_max) = policy.records_max {
@@ -117,6 +118,7 @@ impl Log {
             keep_from = keep_from.max(self.first_within(bytes_max)?);
         }
         if policy.consumers == Consumers::Protect {
+            self.reader().refresh()?;
             let slowest =
                 self.consumers()?.into_iter().map(|consumer| TransId::after(consumer.position)).min();
             keep_from = keep_from.min(slowest.map_or(u64::MAX, TransId::get)).max(first);
@@ -127,8 +129,9 @@ impl Log {
     /// Returns the consumers that have not seen all records before `first`.
     ///
     /// # Errors
-    /// Those of reading positions.
+    /// Those of [`Log::consumers`].
     pub fn who_blocks(&self, first: TransId) -> Result<Vec<Blocker>, Error> {
+        self.reader().refresh()?;
         let consumers = self.consumers()?;
         // Only records that exist count: neither trimmed ones, nor those that are still to come.
         let (left, next) = self.reader().segments.bounds();
@@ -207,6 +210,7 @@ impl Log {
     }
 
     pub(crate) fn expect_controls(&self) -> Result<(), Error> {
+        self.reader().expect_open()?;
         if self.parameters().format_version > 1 {
             return Ok(());
         }

@@ -87,7 +87,12 @@ impl Bookmark {
         match self.reader.commit() {
             Some(commit) => {
                 let controls = [Control::Position { name: self.name.clone(), position }];
-                commit.put_and_wait(Entry { controls: &controls, ..Entry::default() })?;
+                let entry = Entry { controls: &controls, ..Entry::default() };
+                if self.is_noted && position.transid >= self.position.transid {
+                    commit.put_and_wait(entry)?;
+                } else {
+                    commit.hold_back(entry)?;
+                }
             }
             None => self.put(position)?,
         }
@@ -108,10 +113,9 @@ impl Bookmark {
     /// Stores that the consumer begins at the first record that is left, and returns that record.
     fn note_beginning(&self) -> TransId {
         let (first, disk) = (self.reader.first_id(), self.reader.segments.disk());
-        let write = || self.reader.expect_open().and_then(|()| beginnings::write(disk, &self.name, first));
         // Positions have to work on a full disk. Without the file, a restart before the first commit reports a trim
         // that took nothing from the consumer.
-        drop(self.lock.while_held(write));
+        drop(self.reader.with_name(&self.lock, || beginnings::write(disk, &self.name, first)));
         first
     }
 
@@ -121,8 +125,8 @@ impl Bookmark {
             return Err(failure.clone());
         }
         let disk = self.reader.segments.disk();
-        let written =
-            self.lock.while_held(|| positions::write(disk, &self.name, position)).map_err(Error::poison);
+        let write = || positions::write(disk, &self.name, position);
+        let written = self.reader.with_name(&self.lock, write).map_err(Error::poison);
         self.failure = written.as_ref().err().filter(|error| !error.is_harmless()).cloned();
         if let Some(mut synced) = self.reader.synced() {
             synced.remove(&self.name);
@@ -165,7 +169,6 @@ impl Bookmark {
         if id > self.reader.last_seen() {
             // The record may still be in memory only, where no reader sees it.
             self.reader.refresh()?;
-            self.reader.expect_open()?;
         }
         let position = self.position_at(id);
         // The last record counts even if it was trimmed in the meantime.

@@ -18,6 +18,7 @@ use crate::errand::{self, Errand};
 use crate::error::Error;
 use crate::group_commit::Queued;
 use crate::ids::TransId;
+use crate::name_locks::NameLock;
 #[cfg(feature = "async")]
 use crate::options::Threads;
 use crate::positions;
@@ -46,7 +47,10 @@ pub struct ConsumerStatus {
 ///
 /// A consumer from [`Log::consumer`](crate::Log::consumer) writes its positions with the group commits of the
 /// log. One from [`Reader::consumer`], for a log that another process writes, has a file of its own and syncs
-/// it by itself.
+/// it by itself. Neither keeps a file handle for its name.
+///
+/// A consumer from a log ends with that log. All its reads and commits then return the error of
+/// [`Log::failure`](crate::Log::failure), and the next consumer of its name continues after its last commit.
 ///
 /// ```
 /// use rtrans::{Log, Options, TypeNo};
@@ -91,8 +95,8 @@ impl Reader {
     pub fn consumer(&self, name: &str) -> Result<Consumer, Error> {
         let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
         self.expect_open()?;
-        let lock = self.names.take(disk, &name)?;
-        let (mut position, was) = lock.while_held(|| opening_position(self, &name))?;
+        let lock = self.take_name(&name)?;
+        let (mut position, was) = opening_position(self, &name, &lock)?;
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
         let from = match TransId::new(position.transid) {
@@ -132,13 +136,14 @@ impl Reader {
     /// Those of [`Reader::consumer`].
     pub fn remove_consumer(&self, name: &str) -> Result<bool, Error> {
         let (name, disk) = (ConsumerName::new(name)?, self.segments.disk());
-        self.expect_open()?;
         self.refresh()?;
         if !positions::all(disk, &self.state()?)?.contains_key(&name) {
             return Ok(false);
         }
-        self.names.take(disk, &name)?.while_held(|| {
-            let (known, _) = known(self, &name, false)?;
+        let lock = self.take_name(&name)?;
+        let in_file = self.with_name(&lock, || positions::read_durably(disk, &name))?;
+        let (known, _) = known(self, &name, in_file)?;
+        self.with_name(&lock, || {
             let generation = known.generation.saturating_add(1);
             positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
             roles::forget(disk, &name)?;
@@ -185,7 +190,7 @@ impl Consumer {
     /// Like [`Consumer::next_batch`], but waits for the first record, for at most `timeout`.
     pub fn wait_batch(&mut self, max: usize, timeout: Duration) -> Result<Vec<Record>, Error> {
         if max == 0 {
-            return Ok(Vec::new());
+            return self.bookmark.reader.expect_open().map(|()| Vec::new());
         }
         self.end_errand();
         if !self.bookmark.is_noted {
@@ -204,7 +209,7 @@ impl Consumer {
     #[cfg(feature = "async")]
     pub async fn batch(&mut self, max: usize) -> Result<Vec<Record>, Error> {
         if max == 0 {
-            return Ok(Vec::new());
+            return self.bookmark.reader.expect_open().map(|()| Vec::new());
         }
         self.await_errand().await;
         if !self.bookmark.is_noted {
@@ -414,7 +419,7 @@ impl Drop for Consumer {
 
 /// Returns the position from which a consumer continues, durably. Also returns the record that it named when it was
 /// written.
-fn opening_position(reader: &Reader, name: &ConsumerName) -> Result<(Position, u64), Error> {
+fn opening_position(reader: &Reader, name: &ConsumerName, lock: &NameLock) -> Result<(Position, u64), Error> {
     let disk = reader.segments.disk();
     let synced = reader.synced().and_then(|synced| synced.get(name).copied());
     let is_durable = synced.is_some() && positions::read(disk, name)? == synced;
@@ -422,24 +427,22 @@ fn opening_position(reader: &Reader, name: &ConsumerName) -> Result<(Position, u
         positions::sync_all(disk)?;
     }
     reader.refresh()?;
-    let (mut position, was) = known(reader, name, is_durable)?;
+    let read = if is_durable { positions::read } else { positions::read_durably };
+    let in_file = reader.with_name(lock, || read(disk, name))?;
+    let (mut position, was) = known(reader, name, in_file)?;
     let last = reader.segments.bounds().1.saturating_sub(1);
     if position.transid > last {
-        // The writer may have failed meanwhile, with a position that only looks too high.
-        reader.expect_open()?;
         // A backup was restored, or a power cut removed records. Other records may get their ids before
         // the consumer's next commit, so the position is corrected now.
         position = Position { transid: last, generation: position.generation.saturating_add(1), ..position };
-        positions::write(disk, name, position)?;
+        reader.with_name(lock, || positions::write(disk, name, position))?;
     }
     Ok((position, was))
 }
 
 /// Returns the durable position of a consumer, from the log or from its file, whichever is later. Also
 /// returns the record that this position named when it was written, which may have been rolled back since.
-fn known(reader: &Reader, name: &ConsumerName, is_durable: bool) -> Result<(Position, u64), Error> {
-    let read = if is_durable { positions::read } else { positions::read_durably };
-    let in_file = read(reader.segments.disk(), name)?;
+fn known(reader: &Reader, name: &ConsumerName, in_file: Option<Position>) -> Result<(Position, u64), Error> {
     let later =
         reader.with_state(|state| positions::later(in_file, state.positions.get(name).copied(), state))?;
     let was = in_file.filter(|in_file| in_file.generation == later.generation);

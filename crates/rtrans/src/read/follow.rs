@@ -24,9 +24,11 @@ use crate::timelines::Timelines;
 /// An iterator over the records from a given one on, including those that are still to come, from
 /// [`Reader::follow`].
 ///
-/// It waits for the next record. It ends when it is stopped, or when the log is closed in this process. If
-/// records that it has returned are rolled back, it returns [`Error::RolledBack`] once, and then continues
-/// with the records that replaced them. If the writer in this process fails, its error is the last item.
+/// It waits for the next record, and ends when it is stopped. If records that it has returned are rolled back, it
+/// returns [`Error::RolledBack`] once, and then continues with the records that replaced them.
+///
+/// If it comes from a [`Log`](crate::Log) that is closed or fails, its next item is [`Error::Closed`] or the failure,
+/// even if it has not returned all records. That item is the last one.
 ///
 /// With the feature `async` it is also a stream, for any runtime and for a writer in any process.
 ///
@@ -120,8 +122,8 @@ impl Follow {
     ///
     /// # Errors
     /// [`Error::RolledBack`], [`Error::Trimmed`] and [`Error::Corrupt`] are returned once each, and the next
-    /// call continues after the missing records. After the last record of a writer in this process that
-    /// is closed or has failed, every call returns the error of [`Log::failure`](crate::Log::failure).
+    /// call continues after the missing records. Once the log that it comes from is closed or has
+    /// failed, every call returns the error of [`Log::failure`](crate::Log::failure).
     /// [`Error::Replaced`], on every call, if another process has moved or removed the directory, for example
     /// to restore a backup.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
@@ -130,7 +132,6 @@ impl Follow {
             if let Some(record) = self.try_next(Look::Appended)? {
                 return Ok(Some(record));
             }
-            self.expect_more()?;
             if left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
                 return Ok(None);
             }
@@ -149,7 +150,6 @@ impl Follow {
             if let Some(record) = self.try_next(self.look_of_futures())? {
                 return Poll::Ready(Ok(Some(record)));
             }
-            self.expect_more()?;
             if self.is_stopped.load(Ordering::Acquire) {
                 return Poll::Ready(Ok(None));
             }
@@ -183,20 +183,12 @@ impl Follow {
         has_moved(&self.reader, self.next, self.timeline()) || self.is_stopped.load(Ordering::Acquire)
     }
 
-    /// Returns why the writer in this process has ended, once all of its records were returned.
-    fn expect_more(&self) -> Result<(), Error> {
-        // The end is asked for first, because records may have come between the caller's read and the end.
-        let end = self.reader.commit().and_then(|commit| commit.end());
-        end.filter(|_| !self.has_news()).map_or(Ok(()), Err)
-    }
-
     /// Returns an error as an item of the iterator. If every later call would return it too, it is the last one.
     fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
-        let has_ended = self.reader.commit().is_some_and(|commit| commit.end().is_some());
-        let is_final = error.ends_writing() || matches!(error, Error::Io(_)) && has_ended;
-        // A failure may be reported while readable records are left. They come first then.
-        self.is_over = is_final && !(error.ends_writing() && has_ended && self.has_news());
-        (!matches!(error, Error::Closed)).then_some(Err(error))
+        let is_closed = matches!(error, Error::Closed);
+        self.is_over = is_closed || error.ends_writing();
+        // A program that stops its follower and then closes the log expects no error.
+        (!is_closed || !self.is_stopped.load(Ordering::Acquire)).then_some(Err(error))
     }
 
     /// Returns the place of a record that this follower has returned. Programs that store or forward records
@@ -212,6 +204,7 @@ impl Follow {
 
     /// Returns the next record if it already exists.
     pub(crate) fn try_next(&mut self, look: Look) -> Result<Option<Record>, Error> {
+        self.reader.expect_open()?;
         if let Some(error) = self.error.take() {
             return Err(error);
         }
@@ -256,7 +249,7 @@ impl Follow {
             return Err(error);
         }
         let run = || self.reader.segments.run(self.next..next, RUN_BYTES, Vec::new());
-        (self.next < next).then(run).transpose()
+        (self.next < next).then(|| self.reader.while_open(run)).transpose()
     }
 
     /// Checks for rollbacks. Returns an error if one has removed records that were already read.

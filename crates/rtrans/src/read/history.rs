@@ -25,7 +25,7 @@ impl Reader {
     /// # Errors
     /// Those of [`Reader::consumer_status`].
     pub fn consumers_in_role(&self, role: &str) -> Result<Vec<ConsumerStatus>, Error> {
-        let names = roles::names(self.segments.disk(), &ConsumerName::new(role)?)?;
+        let names = self.while_open(|| roles::names(self.segments.disk(), &ConsumerName::new(role)?))?;
         names.iter().filter_map(|name| self.consumer_status(name.as_str()).transpose()).collect()
     }
 

@@ -19,8 +19,8 @@ use crate::control::{LogState, Position};
 use crate::error::Error;
 use crate::group_commit::Commit;
 use crate::ids::{Place, TransId};
-use crate::name_locks::NameLocks;
-use crate::options::Level;
+use crate::name_locks::{NameLock, NameLocks};
+use crate::options::{Level, Threads};
 use crate::ownership;
 use crate::parameters::Parameters;
 use crate::positions;
@@ -35,6 +35,10 @@ use crate::timelines::Likeness;
 ///
 /// If another process writes the log, a reader sees new records after [`Reader::refresh`]. Following,
 /// scanning and [`Reader::last`] refresh by themselves.
+///
+/// The reader of a [`Log`](crate::Log) ends with that log, because a later writer may roll its records back. Every
+/// call that can fail then returns the error of [`Log::failure`](crate::Log::failure), and for an iterator that is
+/// the last item. A reader from [`Reader::open`] outlives all writers.
 ///
 /// ```
 /// use rtrans::{Log, Options, Reader, TransId, TypeNo};
@@ -89,7 +93,11 @@ impl Reader {
     }
 
     pub(crate) fn new(segments: Segments, parameters: Parameters, source: Source) -> Reader {
-        Reader { segments, parameters, source, names: Arc::default() }
+        let names = match &source {
+            Source::Commit(commit) => Arc::clone(&commit.names),
+            Source::Files(_) => Arc::default(),
+        };
+        Reader { segments, parameters, source, names }
     }
 
     /// Returns the parameters that the log was created with.
@@ -103,11 +111,14 @@ impl Reader {
         TransId::new(first).filter(|_| first < next)
     }
 
-    /// Returns the id of the last record, or `None` if there are no records. Records of tickets are committed
-    /// first.
+    /// Returns the id of the last readable record, or `None` if there are no records.
+    ///
+    /// The reader of a [`Log`](crate::Log) answers from memory, so records of open tickets do not count yet. Call
+    /// [`Reader::refresh`] first to wait for them. With [`Threads::None`] this call commits them, because no thread
+    /// would. A reader from [`Reader::open`] looks at the files, and may have to sync what a killed writer has left.
     pub fn last(&self) -> Option<TransId> {
         // If this fails, the records that are already readable count.
-        drop(self.refresh());
+        drop(self.catch_up());
         self.last_seen()
     }
 
@@ -116,11 +127,11 @@ impl Reader {
         TransId::new(self.segments.bounds().0).unwrap_or(TransId::FIRST)
     }
 
-    /// Returns the id after the last readable record, also if a trim has removed that record. It refreshes as
-    /// [`Reader::last`] does.
+    /// Returns the id after the last readable record, also if a trim has removed that record. The same records
+    /// count as for [`Reader::last`].
     pub fn next_id(&self) -> TransId {
         // If this fails, the records that are already readable count.
-        drop(self.refresh());
+        drop(self.catch_up());
         TransId::new(self.segments.bounds().1).unwrap_or(TransId::FIRST)
     }
 
@@ -129,11 +140,19 @@ impl Reader {
         TransId::new(next.saturating_sub(1)).filter(|_| first < next)
     }
 
-    /// Makes all records readable that were appended until now, by any process.
+    /// Makes all records readable that were appended until now, by any process. It waits for open tickets.
     pub fn refresh(&self) -> Result<(), Error> {
         match &self.source {
             Source::Commit(commit) => commit.flush(Level::Os),
             Source::Files(read_only) => read_only.refresh(),
+        }
+    }
+
+    /// Like [`Reader::refresh`], but leaves open tickets to the log's own thread.
+    fn catch_up(&self) -> Result<(), Error> {
+        match self.commit() {
+            Some(commit) if commit.options.threads == Threads::Own => commit.expect_open(),
+            _ => self.refresh(),
         }
     }
 
@@ -153,11 +172,13 @@ impl Reader {
 
     /// Reads a record, if it exists according to the last refresh.
     fn read_seen(&self, id: TransId) -> Result<Option<Record>, Error> {
-        self.expect_not_trimmed(id.get())?;
-        if id.get() >= self.segments.bounds().1 {
-            return Ok(None);
-        }
-        self.segments.read(id.get()).map(Some)
+        self.while_open(|| {
+            self.expect_not_trimmed(id.get())?;
+            if id.get() >= self.segments.bounds().1 {
+                return Ok(None);
+            }
+            self.segments.read(id.get()).map(Some)
+        })
     }
 
     /// Returns [`Error::Trimmed`] for a record before the first one that exists.
@@ -179,6 +200,8 @@ impl Reader {
     ///
     /// The scan ends with the last record that exists when it starts. A damaged record is returned as an
     /// error, and the scan continues after it.
+    ///
+    /// A range that reaches beyond the readable records waits for open tickets. `..reader.next_id()` does not.
     pub fn scan(&self, range: impl RangeBounds<TransId>) -> Scan {
         Scan::new(self.batches(range))
     }
@@ -216,7 +239,7 @@ impl Reader {
             Source::Commit(commit) => commit.clock.wall(),
             Source::Files(_) => Clock::system().wall(),
         };
-        self.segments.seek_time(micros_of(time), micros_of(now))
+        self.while_open(|| self.segments.seek_time(micros_of(time), micros_of(now)))
     }
 
     /// Reads records from `from` on, and then waits for new ones.
@@ -242,13 +265,15 @@ impl Reader {
         Ok(self.segments.timelines().get().likeness(place))
     }
 
-    /// Returns the position of each consumer.
+    /// Returns the position of each consumer. As with [`Reader::last`], open tickets do not count yet. It waits for a
+    /// sync only while a consumer of this log begins or moves back.
+    ///
+    /// # Errors
+    /// If the files of positions cannot be read, and those of [`Reader::refresh`].
     pub fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
-        self.refresh()?;
-        let positions = positions::all(self.segments.disk(), &self.state()?);
-        // If the log was poisoned, report the error that poisoned it.
-        let failure = || self.commit().and_then(|commit| commit.failure());
-        let positions = positions.map_err(|error| failure().unwrap_or(error))?;
+        self.catch_up()?;
+        let state = self.with_positions(LogState::clone)?;
+        let positions = self.while_open(|| positions::all(self.segments.disk(), &state))?;
         Ok(positions.into_iter().map(|(name, position)| self.status(&name, position)).collect())
     }
 
@@ -268,9 +293,9 @@ impl Reader {
     /// [`Error::BadName`], and those of [`Reader::consumers`].
     pub fn consumer_status(&self, name: &str) -> Result<Option<ConsumerStatus>, Error> {
         let name = ConsumerName::new(name)?;
-        self.refresh()?;
+        self.catch_up()?;
         let in_file = positions::read(self.segments.disk(), &name)?;
-        let position = self.with_state(|state| {
+        let position = self.with_positions(|state| {
             let in_log = state.positions.get(&name).copied();
             (in_file.is_some() || in_log.is_some()).then(|| positions::later(in_file, in_log, state))
         })?;
@@ -299,9 +324,10 @@ impl Reader {
     /// is for programs that keep a reader open for a long time.
     ///
     /// # Errors
-    /// Also if the directory cannot be examined.
+    /// Also if the directory cannot be examined, and if the log of this reader has ended.
     pub fn expect_in_place(&self) -> Result<(), Error> {
-        expect_in_place(self.segments.disk())
+        expect_in_place(self.segments.disk())?;
+        self.expect_open()
     }
 
     /// Returns [`Error::Follower`] if the log follows one on another machine, so that no program can append to it.
@@ -322,8 +348,9 @@ impl Reader {
     /// any more.
     ///
     /// # Errors
-    /// If this cannot be written to disk.
+    /// If this cannot be written to disk, and if the log of this reader has ended.
     pub fn hand_over(&self) -> Result<(), Error> {
+        self.expect_open()?;
         ownership::hand_over(self.segments.disk())?;
         if let Some(commit) = self.commit() {
             // Its followers and consumers learn of this now, and not only with the next append.
@@ -333,8 +360,40 @@ impl Reader {
     }
 
     /// Returns the failure of the log, if this process was its writer and has stopped.
+    #[inline]
     pub(crate) fn expect_open(&self) -> Result<(), Error> {
         self.commit().map_or(Ok(()), |commit| commit.expect_open())
+    }
+
+    /// Reads from the files. The result counts only if the log has not ended meanwhile, because the next writer may be
+    /// changing them.
+    pub(crate) fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        self.expect_open()?;
+        let read = read();
+        self.expect_open()?;
+        read
+    }
+
+    /// Locks the name of a consumer.
+    pub(crate) fn take_name(&self, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
+        self.names.take(self.segments.disk(), name).map_err(|error| self.explain(error))
+    }
+
+    /// Writes the files of a consumer, unless the log has ended. See [`NameLock::while_held`].
+    pub(crate) fn with_name<T>(
+        &self,
+        lock: &NameLock,
+        write: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        lock.while_held(write).map_err(|error| self.explain(error))
+    }
+
+    /// Replaces the error of a name that was given up by the reason for that.
+    fn explain(&self, error: Error) -> Error {
+        match self.commit() {
+            Some(commit) if self.names.is_closed() => commit.ending.wait().clone(),
+            _ => error,
+        }
     }
 
     /// Adds the fields by which a person recognises the log.
@@ -353,7 +412,15 @@ impl Reader {
 
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.source {
-            Source::Commit(commit) => commit.inspect(|store| read(store.state())),
+            Source::Commit(commit) => commit.ask(|store| read(store.state())),
+            Source::Files(read_only) => read_only.with_state(read),
+        }
+    }
+
+    /// Like [`Reader::with_state`], but only positions and timelines count, and a round under way does not.
+    fn with_positions<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
+        match &self.source {
+            Source::Commit(commit) => commit.with_positions(read),
             Source::Files(read_only) => read_only.with_state(read),
         }
     }
@@ -369,17 +436,17 @@ impl Reader {
 
     /// Refreshes, and returns where a range begins and ends now. If the refresh has failed, this is returned too.
     fn resolve(&self, range: &impl RangeBounds<TransId>) -> (u64, u64, Option<Error>) {
-        let error = self.refresh().err();
+        let end = match range.end_bound() {
+            Bound::Included(id) => id.get().saturating_add(1),
+            Bound::Excluded(id) => id.get(),
+            Bound::Unbounded => u64::MAX,
+        };
+        let error = if end <= self.segments.bounds().1 { self.catch_up() } else { self.refresh() }.err();
         let (first, next) = self.segments.bounds();
         let from = match range.start_bound() {
             Bound::Included(id) => id.get(),
             Bound::Excluded(id) => id.get().saturating_add(1),
             Bound::Unbounded => first,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(id) => id.get().saturating_add(1),
-            Bound::Excluded(id) => id.get(),
-            Bound::Unbounded => next,
         };
         (from, end.min(next), error)
     }

@@ -1,5 +1,5 @@
 //! Iterators over records: in order, by type, backwards, and in batches. A damaged record is returned as an
-//! error, and the iterator continues after it.
+//! error, and the iterator continues after it. The end of the log's writer is its last item.
 
 use std::fmt;
 use std::ops::Range;
@@ -42,11 +42,12 @@ impl Batches {
         mut read: impl FnMut(&Reader, Range<u64>) -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
         if let Some(error) = self.error.take() {
-            return Some(Err(error));
+            return Some(self.expect_open().and(Err(error)));
         }
         let reader = &self.reader;
-        let mut read =
-            |ids: Range<u64>| reader.expect_not_trimmed(ids.start).and_then(|()| read(reader, ids));
+        let mut read = |ids: Range<u64>| {
+            reader.while_open(|| reader.expect_not_trimmed(ids.start).and_then(|()| read(reader, ids)))
+        };
         let mut done = (self.next < self.end).then(|| read(self.next..self.end))?;
         if done.as_ref().is_err_and(|error| reader.refresh_for_retry(error)) {
             // The log may be shorter now.
@@ -57,6 +58,11 @@ impl Batches {
             self.next = id_after(error, self.next);
         }
         Some(done)
+    }
+
+    /// Returns why the log has ended, if it has. Nothing is read after that.
+    fn expect_open(&mut self) -> Result<(), Error> {
+        self.reader.expect_open().inspect_err(|_| self.next = u64::MAX)
     }
 }
 
@@ -139,7 +145,7 @@ impl Scan {
     fn next_of_types(&mut self) -> Option<Result<Record, Error>> {
         loop {
             if let Some(record) = self.found.next() {
-                return Some(Ok(record));
+                return Some(self.batches.expect_open().inspect_err(|_| self.found.clear()).map(|()| record));
             }
             self.found.clear();
             let (types, found) = (&self.types, &mut self.found);
@@ -170,7 +176,9 @@ impl Iterator for Scan {
         }
         loop {
             if let Some(record) = self.records.as_mut().and_then(Iterator::next) {
-                return Some(Ok(record));
+                return Some(
+                    self.batches.expect_open().inspect_err(|_| self.records = None).map(|()| record),
+                );
             }
             match self.batches.next()? {
                 Ok(batch) => self.records = Some(batch.into_iter()),
@@ -194,12 +202,17 @@ impl Iterator for ScanRev {
     type Item = Result<Record, Error>;
 
     fn next(&mut self) -> Option<Result<Record, Error>> {
-        if let Some(error) = self.error.take() {
-            return Some(Err(error));
+        let read = if let Some(error) = self.error.take() {
+            Err(error)
+        } else {
+            let id = TransId::new(self.end.saturating_sub(1)).filter(|id| id.get() >= self.from)?;
+            self.end = id.get();
+            self.reader.read(id)
+        };
+        if let Err(end) = self.reader.expect_open() {
+            self.end = 0;
+            return Some(Err(end));
         }
-        let id = TransId::new(self.end.saturating_sub(1)).filter(|id| id.get() >= self.from)?;
-        self.end = id.get();
-        let read = self.reader.read(id);
         match &read {
             Err(Error::Trimmed { .. }) => self.end = 0,
             Err(Error::Corrupt(Corruption { ids: Some((first, _)), .. })) => {

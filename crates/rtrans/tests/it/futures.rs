@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_core::Stream;
 use host::Clock;
 use host::sim::SimDisk;
-use rtrans::{Batch, Error, Level, Log, Options, Reader, Threads, TransId, TypeNo};
+use rtrans::{Batch, Error, Follow, Level, Log, Options, Reader, Record, Threads, TransId, TypeNo};
 
 struct Unpark(Thread);
 
@@ -22,7 +22,7 @@ impl Wake for Unpark {
 }
 
 /// Runs a future in this thread. It hangs if nothing wakes the future.
-fn block_on<F: Future>(future: F) -> F::Output {
+pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
@@ -31,6 +31,11 @@ fn block_on<F: Future>(future: F) -> F::Output {
         }
         thread::park();
     }
+}
+
+/// Returns the next item of a stream.
+pub(crate) fn next_of(follow: &mut Follow) -> Option<Result<Record, Error>> {
+    block_on(poll_fn(|context| Pin::new(&mut *follow).poll_next(context)))
 }
 
 fn open(sim: &SimDisk, threads: Threads) -> Log {
@@ -88,15 +93,14 @@ fn a_follower_is_a_stream_that_is_woken_by_appends() {
 }
 
 #[test]
-fn a_stream_ends_when_the_log_is_closed() {
+fn a_stream_says_that_the_log_is_closed_and_ends() {
     let sim = SimDisk::new(4);
     let log = open(&sim, Threads::Own);
     let mut follow = log.follow(TransId::FIRST);
     thread::scope(|scope| {
-        let reading =
-            scope.spawn(move || block_on(poll_fn(|context| Pin::new(&mut follow).poll_next(context))));
+        let reading = scope.spawn(move || [next_of(&mut follow), next_of(&mut follow)]);
         log.close().unwrap();
-        assert!(reading.join().unwrap().is_none());
+        assert!(matches!(reading.join().unwrap(), [Some(Err(Error::Closed)), None]));
     });
 }
 
@@ -258,6 +262,69 @@ fn a_task_closes_the_log_without_waiting_for_its_sync() {
     drop(held);
     block_on(closed).unwrap();
     assert_eq!(open(&sim, Threads::Own).last(), Some(id(1)));
+}
+
+#[test]
+fn dropping_a_close_that_was_never_polled_does_not_wait_for_its_sync() {
+    let sim = SimDisk::new(13);
+    let log = open(&sim, Threads::Own);
+    log.append_at(Level::Os, TypeNo(1), b"one").unwrap();
+    let mut follow = log.follow(id(2));
+    let held = sim.hold_syncs();
+    without_waiting(held, || drop(log.close_async()));
+    assert!(matches!(follow.next(), Some(Err(Error::Closed))));
+    assert_eq!(open(&sim, Threads::Own).last(), Some(id(1)));
+}
+
+#[test]
+fn bounds_positions_and_readable_records_do_not_wait_for_the_sync_of_a_ticket() {
+    let sim = SimDisk::new(14);
+    let log = open(&sim, Threads::Own);
+    log.append_batch(&Batch::new().push(TypeNo(1), b"one").push(TypeNo(1), b"two")).unwrap();
+    let mut consumer = log.consumer("c").unwrap();
+    consumer.commit(id(1)).unwrap();
+    let held = sim.hold_syncs();
+    drop(log.append_async(TypeNo(1), b"three").unwrap());
+    let committed = consumer.commit_async(id(2)).unwrap();
+    assert!(held.wait_for_one(PATIENCE));
+    without_waiting(held, || {
+        assert_eq!((log.first(), log.last()), (Some(id(1)), Some(id(2))));
+        assert_eq!((log.first_id(), log.next_id()), (id(1), id(3)));
+        assert_eq!((log.scan(..log.next_id()).count(), log.scan_rev(..=id(2)).count()), (2, 2));
+        let status = log.reader().consumer_status("c").unwrap().unwrap();
+        assert_eq!((status.position, status.lag), (Some(id(1)), 1));
+        assert_eq!(log.consumers().unwrap(), [status]);
+    });
+    block_on(committed).unwrap();
+    assert_eq!((log.last(), log.consumers().unwrap()[0].position), (Some(id(3)), Some(id(2))));
+}
+
+#[test]
+fn a_list_of_consumers_has_one_that_is_just_beginning() {
+    let sim = SimDisk::new(15);
+    let log = open(&sim, Threads::Own);
+    log.append(TypeNo(1), b"one").unwrap();
+    let mut consumer = log.consumer("new").unwrap();
+    let held = sim.hold_syncs();
+    assert!(is_pending(pin!(consumer.batch(9))) && held.wait_for_one(PATIENCE));
+    thread::scope(|scope| {
+        scope.spawn(|| drop(held));
+        assert_eq!(log.consumers().unwrap().len(), 1, "a trim by this list would pass the consumer");
+    });
+}
+
+/// Checks that calls return while syncs are held.
+fn without_waiting(held: impl Sized, calls: impl FnOnce() + Send) {
+    let (sender, returned) = std::sync::mpsc::sync_channel(1);
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            calls();
+            sender.send(()).unwrap();
+        });
+        let returned = returned.recv_timeout(PATIENCE);
+        drop(held);
+        returned.expect("no call waits for a sync");
+    });
 }
 
 #[test]

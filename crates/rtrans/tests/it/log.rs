@@ -4,6 +4,7 @@ mod bounds;
 mod closing;
 mod consumers;
 mod emptied;
+mod ended;
 mod following;
 mod leaving;
 mod released;
@@ -297,14 +298,15 @@ fn a_reader_beside_the_writer_sees_what_comes_and_follows_it() {
 }
 
 #[test]
-fn a_failed_sync_poisons_and_reads_go_on() {
+fn a_failed_sync_poisons_and_another_reader_goes_on() {
     let sim = SimDisk::new(6);
     let log = open_small(&sim.disk());
     fill(&log, 5);
     sim.fail_sync_next();
     assert!(matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_))));
     assert!(matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_))));
-    assert_eq!(log.read(id(5)).unwrap().unwrap().id, id(5));
+    assert!(matches!(log.read(id(5)), Err(Error::Poisoned(_))));
+    assert_eq!(Reader::open_on(&sim.disk()).unwrap().read(id(5)).unwrap().unwrap().id, id(5));
     sim.crash();
     drop(log);
     let log = open_small(&sim.disk());

@@ -167,7 +167,7 @@ fn records_of_tickets_are_written_by_the_committer_and_read_at_once() {
         };
         join(vec![put(1), put(2), world.producer(3, 1)]);
         world.log.sync().expect("the disk is well");
-        world.log.inner.commit.close();
+        world.log.inner.close().expect("the disk is well");
         join(vec![committer]);
         assert_eq!(world.assert_kept(&world.acknowledged()).len(), 6);
     });
@@ -188,7 +188,7 @@ fn tickets_end_whoever_waits_for_them_and_whoever_leads() {
             })
         };
         join(vec![wait(), wait(), world.producer(1, 1)]);
-        world.log.inner.commit.close();
+        world.log.inner.close().expect("the disk is well");
         join(vec![committer]);
         assert_eq!(world.assert_kept(&world.acknowledged()).len(), 3);
     });
@@ -236,7 +236,7 @@ fn who_waits_for_room_gets_it() {
         };
         join(vec![put(1), put(2), put(3)]);
         world.log.sync().expect("the disk is well");
-        world.log.inner.commit.close();
+        world.log.inner.close().expect("the disk is well");
         join(vec![committer]);
         assert_eq!(world.assert_kept(&world.acknowledged()).len(), 7);
     });
@@ -280,18 +280,23 @@ fn a_follower_that_sleeps_is_woken_by_each_record_and_by_the_end() {
     explore(|| {
         let world = World::new(options());
         // No time passes here, so a follower that is not woken sleeps for ever.
-        let follower = world.spawn(|world| {
-            let seen: Vec<u64> =
-                world.log.follow(TransId::FIRST).map(|record| record.unwrap().id.get()).collect();
+        let mut follow = world.log.follow(TransId::FIRST);
+        let follower = thread::spawn(move || {
+            let seen: Vec<u64> = follow.by_ref().take(3).map(|record| record.unwrap().id.get()).collect();
             assert_eq!(seen, [1, 2, 3]);
+        });
+        let mut follow = world.log.follow(TransId::new(4).expect("it is not 0"));
+        let to_the_end = thread::spawn(move || {
+            assert!(matches!([follow.next(), follow.next()], [Some(Err(Error::Closed)), None]));
         });
         let stopped = world.log.follow(TransId::FIRST);
         let stop = stopped.stop_handle();
         let stopped = thread::spawn(move || stopped.count());
         join(vec![world.producer(1, 1), world.producer(2, 1), thread::spawn(move || stop.stop())]);
         join(vec![stopped]);
-        assert!(world.log.inner.close().is_ok(), "the disk is well");
         join(vec![follower]);
+        assert!(world.log.inner.close().is_ok(), "the disk is well");
+        join(vec![to_the_end]);
     });
 }
 
@@ -302,6 +307,7 @@ fn a_sync_that_fails_is_told_to_all_that_wait_and_to_all_that_come() {
         world.disk.fail_sync_next();
         join(vec![world.producer(1, 2), world.producer(2, 2)]);
         assert!(matches!(world.log.append(TYPE, b"later"), Err(Error::Poisoned(_))));
+        drop(ownership::lock(&world.disk.disk()).expect("a log that has failed is unlocked"));
         assert_eq!(world.acknowledged().len(), 1, "that sync failed, and nothing may be trusted after it");
         world.assert_kept(&world.acknowledged());
     });

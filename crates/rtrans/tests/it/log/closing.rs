@@ -19,7 +19,7 @@ const ENDINGS: [(&str, Ending); 3] = [
     }),
 ];
 
-/// Checks that waiting and later calls end with an error that has these words, after the three records of the log.
+/// Checks that waiting and later calls end with an error that has these words. The log has three records.
 fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
     let (mut waiting, mut late) = (log.consumer("waiting").unwrap(), log.consumer("late").unwrap());
     assert_eq!(waiting.next_batch(9).unwrap().len(), 3);
@@ -30,15 +30,15 @@ fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
     };
     thread::scope(|scope| {
         let consuming = scope.spawn(|| waiting.wait_batch(9, Duration::MAX));
-        let following = scope.spawn(|| log.follow(id(1)).collect::<Vec<_>>());
+        let following = scope.spawn(|| log.follow(id(4)).collect::<Vec<_>>());
         end();
         expect("a waiting consumer", consuming.join().unwrap().err());
-        let items = following.join().unwrap();
-        assert!(items[..3].iter().all(Result::is_ok));
-        assert_eq!(items.len(), if words.contains("closed") { 3 } else { 4 }, "{items:?}");
+        let mut items = following.join().unwrap();
+        assert_eq!(items.len(), 1, "{items:?}");
+        expect("a waiting follower", items.remove(0).err());
     });
     for _ in 0..2 {
-        assert_eq!(log.scan(..).count(), 3);
+        expect("scan", log.scan(..).next().unwrap().err());
         expect("next_batch", waiting.next_batch(9).err());
         expect("next_within", log.follow(id(4)).next_within(Duration::MAX).err());
         expect("commit", waiting.commit(id(3)).err());
@@ -58,7 +58,6 @@ fn expect_end(log: &Log, words: &str, end: impl FnOnce()) {
         // The same holds after the close that a failure asks for.
         drop(log.clone().close());
     }
-    assert_eq!(late.next_batch(9).unwrap().len(), 3);
     expect("a late consumer", late.next_batch(9).err());
 }
 
@@ -108,7 +107,7 @@ fn a_closed_log_can_be_opened_again_while_its_old_handles_live_and_write_nothing
         fill(&new, 1);
         let before = sim.files().unwrap();
         assert!(known.commit(id(23)).is_err() && known.reset(None).is_err() && old.sync().is_err());
-        assert_eq!(unnoted.next_batch(99).unwrap().len(), 5);
+        assert!(unnoted.next_batch(99).is_err());
         drop((known, unnoted, old));
         assert!(sim.files().unwrap() == before, "an old handle has written");
         assert!(matches!(new.consumer("known"), Err(Error::Locked { .. })));

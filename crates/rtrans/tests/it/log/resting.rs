@@ -180,6 +180,49 @@ fn a_log_without_handles_stays_at_rest_with_durable_records() {
 }
 
 #[test]
+fn a_resting_log_is_closed_without_a_free_handle() {
+    for options in of_both_formats() {
+        let sim = SimDisk::new(4);
+        let log = open_with(&sim.disk(), &options);
+        log.append_at(Level::Os, TypeNo(1), b"one").unwrap();
+        log.rest().unwrap();
+        sim.fail_call(sim.calls() + 1, Fault::Emfile, Times::Forever);
+        log.close().unwrap();
+        sim.crash();
+        let again = open_with(&sim.disk(), &options);
+        assert!(again.recovery().damaged.is_empty() && ids(&again) == [1], "{}", again.recovery());
+    }
+}
+
+#[test]
+fn a_second_close_repeats_the_failure_of_the_first() {
+    let sim = SimDisk::new(5);
+    let log = open_small(&sim.disk());
+    log.rest().unwrap();
+    drop(log.append_async(TypeNo(1), b"lost").unwrap());
+    sim.fail_call(sim.calls() + 1, Fault::Emfile, Times::Forever);
+    for _ in 0..2 {
+        assert!(matches!(log.clone().close(), Err(Error::NoHandles(_))));
+    }
+}
+
+#[test]
+fn an_open_consumer_keeps_its_name_without_a_handle() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(dir.path(), Options::default()).unwrap();
+    fill(&log, 3);
+    let mut consumer = log.consumer("c").unwrap();
+    assert_eq!(consumer.next_batch(1).unwrap().len(), 1);
+    consumer.commit(id(1)).unwrap();
+    log.rest().unwrap();
+    assert_eq!((consumer.next_batch(9).unwrap().len(), handles_in(dir.path())), (2, 0));
+    let beside = Reader::open(dir.path()).unwrap();
+    assert!(matches!(beside.consumer("c"), Err(Error::Locked { pid: Some(_), .. })));
+    drop(consumer);
+    assert_eq!(beside.consumer("c").unwrap().position(), Some(id(1)));
+}
+
+#[test]
 fn a_log_takes_little_disk_until_it_grows() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), Options { level: Level::Os, ..Options::default() }).unwrap();

@@ -92,9 +92,10 @@ fn a_record_whose_sync_has_failed_is_read_only_after_the_next_start() {
         sim.fail_sync_next();
         log.append(TypeNo(1), b"pay").unwrap_err();
         let here = log.reader().clone();
-        assert_eq!([&here, &early, &beside(&sim)].map(seen), [[1, 2]; 3]);
+        assert_eq!([&early, &beside(&sim)].map(seen), [[1, 2]; 2]);
         drop(log);
-        assert_eq!([&here, &early, &beside(&sim)].map(seen), [[1, 2]; 3]);
+        assert_eq!([&early, &beside(&sim)].map(seen), [[1, 2]; 2]);
+        assert!(here.last() == Some(id(2)) && matches!(here.read(id(3)), Err(Error::Poisoned(_))));
         let log = open_with(&sim.disk(), &options);
         assert_eq!([log.reader(), &early].map(seen), [[1, 2, 3]; 2]);
     }
