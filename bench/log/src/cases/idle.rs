@@ -1,4 +1,5 @@
-//! Measures what a thousand idle logs cost their program, and how long one takes to rest and to continue.
+//! Measures what a thousand idle logs with an open consumer each cost their program, and how long one takes to rest
+//! and to continue.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -25,18 +26,27 @@ const WHO: &str = "loghold, at rest";
 pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     let (dir, count) = (fresh(options)?, options.shared.scaled(LOGS, 10));
     let before = costs()?;
-    let mut logs = Vec::new();
+    let (mut logs, mut consumers) = (Vec::new(), Vec::new());
     for number in 0..count {
         let log = Log::open(dir.join(number.to_string()), rtrans::Options::default())?;
         for _ in 0..RECORDS {
             drop(log.append_async(TypeNo(1), &RECORD)?);
         }
         log.sync()?;
+        let mut consumer = log.consumer("reader")?;
+        let last = consumer.next_batch(RECORDS)?.pop().ok_or("the consumer finds no record")?;
+        consumer.commit(last.id)?;
         log.rest()?;
         logs.push(log);
+        consumers.push(consumer);
     }
     std::thread::sleep(PAUSE);
-    let names = [("memory", "MiB"), ("threads", "threads"), ("file handles", "handles")];
+    let names = [
+        ("memory", "MiB"),
+        ("memory without mapped files", "MiB"),
+        ("threads", "threads"),
+        ("file handles", "handles"),
+    ];
     for ((what, unit), (after, before)) in names.into_iter().zip(costs()?.into_iter().zip(before)) {
         sheet.put(0, &format!("{what} of {count} idle logs"), WHO, unit, after - before);
     }
@@ -57,14 +67,15 @@ pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     Ok(())
 }
 
-/// Returns the resident memory of this process in MiB, its threads, and its file handles.
-fn costs() -> Outcome<[f64; 3]> {
+/// Returns the resident memory of this process in MiB with and without mapped files, its threads, and its file handles.
+fn costs() -> Outcome<[f64; 4]> {
     let status = fs::read_to_string("/proc/self/status")?;
     let number = |name: &str| -> Outcome<f64> {
         let value = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
         Ok(value.ok_or(format!("the system does not report {name}"))?.parse()?)
     };
-    Ok([number("VmRSS:")? / 1024.0, number("Threads:")?, fs::read_dir("/proc/self/fd")?.count() as f64])
+    let handles = fs::read_dir("/proc/self/fd")?.count() as f64;
+    Ok([number("VmRSS:")? / 1024.0, number("RssAnon:")? / 1024.0, number("Threads:")?, handles])
 }
 
 fn micros(call: impl FnOnce() -> Result<(), rtrans::Error>) -> Outcome<u32> {
