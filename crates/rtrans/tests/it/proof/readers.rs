@@ -87,7 +87,15 @@ fn what_a_reader_gets_after_a_failure_of_any_call_survives_a_power_cut() {
             assert!(seen.len() >= acknowledged, "{what}: {} of {acknowledged} are read", seen.len());
             expect_durable(&sim, options, &seen, what);
         };
-        expect(read(log.reader()));
+        if log.failure().is_none() {
+            expect(read(log.reader()));
+        } else {
+            // Its own reader has ended, but may have got these records just before.
+            assert!(matches!(log.scan(..).next(), Some(Err(Error::Poisoned(_)))), "{what}");
+            let readable: Vec<_> = beside().into_iter().filter(|record| record.id < log.next_id()).collect();
+            assert_eq!(readable.last().map(|record| record.id), log.last(), "{what}");
+            expect(readable);
+        }
         expect(beside());
         sim.kill();
         expect(beside());
