@@ -55,7 +55,7 @@ class Run:
         return json.loads(self.stdout)
 
     def __repr__(self):
-        return f"loghold {' '.join(self.words)}: exit {self.code}\nstdout: {self.stdout}\nstderr: {self.stderr}"
+        return f"loghold {' '.join(map(str, self.words))}: exit {self.code}\nstdout: {self.stdout}\nstderr: {self.stderr}"
 
 
 class Running:
@@ -111,7 +111,7 @@ class Running:
             self.process.kill()
             self.process.wait()
             self._reader.join(WAIT_SECONDS_MAX)
-            raise AssertionError(f"a run hangs: {' '.join(self.words)}\n{''.join(self._errors)}") from None
+            raise AssertionError(f"a run hangs: {' '.join(map(str, self.words))}\n{''.join(self._errors)}") from None
         self._reader.join(WAIT_SECONDS_MAX)
         if self._run is None:
             with self.process.stdout as stdout:

@@ -42,7 +42,7 @@ class Gate(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def variables(self) -> dict[str, str]:
-        return {**self.moto.variables(), "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}"}
+        return {**self.moto.variables(), "AWS_ENDPOINT": f"http://127.0.0.1:{self.server_port}"}
 
     def asked(self, word: str) -> int:
         return sum(word in path for path in self.paths)
@@ -67,12 +67,13 @@ class Passing(http.server.BaseHTTPRequestHandler):
         elif mode in ("503", "403") or (mode == "no writes" and self.command == "PUT"):
             self.send_error(403 if mode == "403" else 503)
         else:
-            connection = http.client.HTTPConnection(self.server.moto.variables()["AWS_ENDPOINT_URL"].removeprefix("http://"))
+            connection = http.client.HTTPConnection(self.server.moto.endpoint.removeprefix("http://"))
             connection.request(self.command, self.path, body, dict(self.headers))
             answer = connection.getresponse()
             self.send_response_only(answer.status)
             for name, value in answer.getheaders():
-                self.send_header(name, value)
+                if name.lower() != "transfer-encoding":
+                    self.send_header(name, value)
             self.end_headers()
             self.wfile.write(answer.read())
 
@@ -108,7 +109,8 @@ class Streaming:
         (self.place / "files/a").write_text("a")
         self.gate.moto.upload("bucket", self.place / "files")
         self.hold.environment |= self.gate.variables()
-        self.write_plan(store="s3://bucket/store", **values)
+        # All servers of a process share their objects.
+        self.write_plan(store=f"s3://bucket/{self.place.name}", **values)
         return self.gate
 
     def seal_here(self, more: str = "") -> None:

@@ -372,7 +372,7 @@ def test_a_token_opens_it_for_other_machines(binary, place):
 
     renew("too short")
     until(lambda: "stay as they were" in "".join(serving.running._errors), "it says that the file is wrong")
-    assert operator.ask("/v1/status", Authorization=f"Bearer {TOKEN}")["is_well"]
+    assert [one["code"] for one in operator.ask("/v1/status", Authorization=f"Bearer {TOKEN}")["troubles"]] == ["settings_refused"]
     renew(TOKEN[::-1])
     until(lambda: "read again" in "".join(serving.running._errors), "it says that it has read the file")
     assert operator.ask("/v1/status", Authorization=f"Bearer {TOKEN[::-1]}")["is_well"]

@@ -35,7 +35,7 @@ def test_a_sealer_whose_writes_fail_is_told_until_they_succeed_and_an_idle_one_a
 def test_a_silent_store_is_told_and_delays_neither_a_reload_nor_a_stop(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=10)
     stream.seal_here()
-    stream.config.write_text(stream.config.read_text() + '[[apply]]\nfrom = "s3://bucket/store"\n')
+    stream.config.write_text(stream.config.read_text() + f'[[apply]]\nfrom = "s3://bucket/{stream.place.name}"\n')
     stream.serve("--allow-private")
     assert stream.rows("d.t") == 0
     bucket.mode = "silent"

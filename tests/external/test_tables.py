@@ -58,7 +58,7 @@ def run(stream: Streaming, engine: str, program: str) -> None:
     """Runs a program with an engine in a process of its own. It asserts what it needs to."""
     head = f"ADDRESS, HTTP = {stream.serving.address!r}, {stream.operator.address!r}"
     variables = environment(TZ="UTC", AWS_EC2_METADATA_DISABLED="true", PYTHONPATH=str(CHDB if engine is CLICKHOUSE else HTTPFS))
-    done = subprocess.run([sys.executable, "-c", head + COMMON + engine + program], capture_output=True, text=True, env=variables, timeout=180, check=False)
+    done = subprocess.run([sys.executable, "-c", head + COMMON + engine + program], capture_output=True, text=True, env=variables, cwd=stream.place, timeout=180, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
 
 
@@ -69,13 +69,18 @@ def test_duckdb_sees_a_table_before_its_first_record_each_record_at_once_and_no_
 table = 'lh."eth.mainnet".t'
 assert sql(f"SELECT count(*) FROM {table}") == [(0,)]
 for n in range(1, 21):
-    before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(milliseconds=2)
+    before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=61)
     append({"n": n, "price": f"-{n}.25"})
     assert sql(f"SELECT count(*), max(n) FROM {table}") == [(n, n)]
 fails(lambda: sql(f"SELECT count(*) FROM {table} AT (TIMESTAMP => TIMESTAMP '2015-01-01')"))
 fails(lambda: sql(f"SELECT count(*) FROM {table} AT (TIMESTAMP => TIMESTAMP '{before:%Y-%m-%d %H:%M:%S.%f}')"))
 append({"n": 21, "price": "many"})
-assert sql('SELECT transid, reason LIKE $$%price%$$ FROM lh."eth.mainnet"._rejected') == [(21, True)]
+sql("BEGIN")
+assert sql(f"SELECT count(*) FROM {table}") == [(20,)]
+append({"n": 22, "price": "few"})
+assert sql('SELECT count(*) FROM lh."eth.mainnet"._rejected') == [(2,)], "a transaction can load a table that has grown since it began"
+sql("COMMIT")
+assert sql('SELECT transid, reason LIKE $$%price%$$ FROM lh."eth.mainnet"._rejected ORDER BY 1') == [(21, True), (22, True)]
 """
     run(stream, DUCKDB, program)
 
@@ -114,7 +119,7 @@ second = catalog.load_table("d.t")
 assert second.incremental_append_scan().to_arrow().num_rows == 26
 assert second.current_snapshot().sequence_number > first.current_snapshot().sequence_number
 fails(lambda: second.incremental_append_scan(from_snapshot_id_exclusive=first.current_snapshot().snapshot_id).to_arrow())
-assert second.snapshot_as_of_timestamp(int(time.time() * 1000) - 60_000) is None
+assert second.snapshot_as_of_timestamp(int(time.time() * 1000) - 1000) is None
 assert first.scan().to_arrow().num_rows == 25
 """
     run(stream, PYICEBERG, program)
@@ -128,7 +133,8 @@ def test_clickhouse_reads_a_short_name_and_static_metadata_and_no_false_past(str
     stream.serve()
     program = f"""
 assert sql("SELECT toInt32(sum(n)) FROM lh.`d.t`") == [[325]]
-fails(lambda: sql("SELECT sum(n) FROM lh.`d.t` SETTINGS iceberg_timestamp_ms = 1420070400000"))
+for earlier in (1420070400000, int(time.time() * 1000) - 1000):
+    fails(lambda: sql("SELECT sum(n) FROM lh.`d.t` SETTINGS iceberg_timestamp_ms = %d" % earlier))
 assert sql("SELECT toInt32(sum(n)) FROM icebergLocal('{stream.store}/iceberg/t/')") == [[210]]
 """
     run(stream, CLICKHOUSE, program)

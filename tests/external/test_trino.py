@@ -25,7 +25,6 @@ SERVER = """coordinator=true
 node-scheduler.include-coordinator=true
 node.environment=test
 node.internal-address=127.0.0.1
-node.data-dir={place}
 plugin.dir={place}/plugin
 catalog.config-dir={place}/catalog
 http-server.http.port={port}
@@ -108,6 +107,7 @@ def test_trino_sees_each_record_at_once_skips_files_rightly_and_gets_no_false_pa
         assert trino.sql("SELECT count(*), max(n) FROM lh.d.t") == [[n, n]]
         if n % 12 == 0:
             stream.seal()
+    assert trino.sql("SELECT count_if(1 / f < 0), count_if(f = 0) FROM lh.d.t") == [[10, ROUNDS]]
     # `OR rand() < 0` keeps a condition from being used to skip files.
     for condition in ("price < -200", "price = 37.25", f"big > DECIMAL '{20 << 57}'", "hash = X'0C'", "n BETWEEN 9 AND 21", "f = 0e0", "f = -0e0"):
         query = f"SELECT n FROM lh.d.t WHERE {condition} {{}} ORDER BY n"

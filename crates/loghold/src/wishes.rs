@@ -43,7 +43,9 @@ impl Wishes {
             hold.note_dataset(wish.dataset.text());
             match hold.download_with(wish.chunk(), Priority(wish.priority)) {
                 // A failed disk says nothing about the chunk, so its note has to stay.
-                Err(error) if error.kind() == data_manager::ErrorKind::Io => return Err(io::Error::other(error)),
+                Err(error) if error.kind() == data_manager::ErrorKind::Io => {
+                    return Err(io::Error::other(error));
+                }
                 Err(error) => tracing::warn!(%error, "a chunk that was asked for before is not fetched"),
                 Ok(()) => {}
             }

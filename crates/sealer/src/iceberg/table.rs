@@ -30,6 +30,10 @@ const SHORT_BLOCK: usize = 256;
 /// The time of the table's last update. `DuckDB` refuses a table that was updated after its transaction began.
 const LONG_AGO_MS: i64 = 1_262_304_000_000;
 
+/// A snapshot is dated this much earlier than it was first seen. `DuckDB` reads each table as of the time at which
+/// its transaction began, by its own clock, and the catalog cannot tell that from a query for an earlier time.
+const DATED_BACK_MS: i64 = 60_000;
+
 /// The id of the snapshot that stands for all earlier times. No other has it.
 const THE_PAST: i64 = 1;
 
@@ -107,11 +111,11 @@ impl Dataset {
             .map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX)
             .max(THE_PAST + 1);
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let now_ms =
-            seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0).max(LONG_AGO_MS + 1);
-        let (_, time_ms) = *manifests
-            .dated
-            .insert(manifests.dated.filter(|(known, _)| *known == id).unwrap_or((id, now_ms)));
+        let seen_ms = seen_at.and_then(|since| i64::try_from(since.as_millis()).ok()).unwrap_or(0);
+        let now_ms = (seen_ms - DATED_BACK_MS).max(LONG_AGO_MS + 1);
+        // An earlier date may lie ahead, if the clock was set back.
+        let dated = manifests.dated.filter(|&(known, time_ms)| known == id && time_ms <= now_ms);
+        let (_, time_ms) = *manifests.dated.insert(dated.unwrap_or((id, now_ms)));
 
         let dir = format!("iceberg/{table}/metadata");
         // Engines remember by its name which snapshot has added a manifest, so each snapshot has other names.

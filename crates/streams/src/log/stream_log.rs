@@ -62,9 +62,9 @@ impl StreamLog {
         if let Some(opened) = &known {
             match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
                 Err(rtrans::Error::Replaced { .. }) => {}
-                // Another process writes the log now, and it can still be read.
-                Err(rtrans::Error::Locked { .. }) if opened.writer.is_some() => {
-                    return self.without_writer(opened);
+                // The reader of a writer ends with it, but the files can still be read.
+                Err(rtrans::Error::Locked { .. } | rtrans::Error::Poisoned(_)) if opened.writer.is_some() => {
+                    return self.read_apart(opened);
                 }
                 refreshed => return refreshed.map(|()| Arc::clone(opened)),
             }
@@ -82,11 +82,12 @@ impl StreamLog {
         Ok(self.put(Opened { reader, writer: None, generation, readings: Arc::default() }))
     }
 
-    fn without_writer(&self, failed: &Arc<Opened>) -> Result<Arc<Opened>, rtrans::Error> {
+    /// The failed writer stays, because it knows whether another may be opened.
+    fn read_apart(&self, failed: &Arc<Opened>) -> Result<Arc<Opened>, rtrans::Error> {
         let _turn = locked(&self.turn);
         match self.opened.load_full().filter(|newer| !Arc::ptr_eq(newer, failed)) {
             Some(newer) => Ok(newer),
-            None => Ok(self.put(failed.with(self.home.reader()?, None))),
+            None => Ok(self.put(failed.with(self.home.reader()?, failed.writer.clone()))),
         }
     }
 

@@ -226,7 +226,7 @@ impl Output {
             return Err(sealer::Error::Store { what, is_transient: true });
         }
         let snapshot = tables.live.snapshot(&log);
-        locked(&self.seen).load_failure = snapshot.as_ref().err().cloned();
+        locked(&self.seen).note_load(snapshot.as_ref().err());
         snapshot
     }
 

@@ -65,6 +65,12 @@ impl Seen {
         self.rejected_at.take_if(|_| rejected == 0);
     }
 
+    /// Takes the result of a snapshot. It may have read the store while a look still waits for it.
+    pub(super) fn note_load(&mut self, failure: Option<&Error>) {
+        self.is_joined |= failure.is_none();
+        self.load_failure = failure.cloned();
+    }
+
     /// Takes the result of a step of the sealer, or that none was due.
     pub(super) fn note_step(&mut self, step: Option<&Step>, rejected: Option<&Misfits>, now: Duration) {
         (self.work, self.retrying, self.sealer_failure) = (None, None, None);
