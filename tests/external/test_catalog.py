@@ -181,7 +181,7 @@ def test_each_table_has_every_record_that_was_acknowledged_before_it_is_loaded(w
     address = serve()
     weather.append(CHUNK)
     tables = f"http://{address}/v1/namespaces/weather/tables"
-    assert {one["name"] for one in answer(tables)["identifiers"]} == {"raw", "readings"}
+    assert {one["name"] for one in answer(tables)["identifiers"]} == {"_rejected", "raw", "readings"}
 
     def rows(name: str) -> str:
         found: str = answer(f"{tables}/{name}")["metadata"]["snapshots"][0]["summary"]["total-records"]

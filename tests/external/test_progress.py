@@ -152,3 +152,31 @@ def test_records_from_a_clock_that_was_a_year_ahead_are_sealed_by_age(stream: St
     stream.serve()
     until(lambda: list(stream.store.glob("manifests/*.json")), "the records are sealed", 15)
     stream.expect()
+
+
+def test_a_reload_refuses_a_plan_that_does_not_fit_its_store(stream: Streaming) -> None:
+    stream.write_plan(records=10)
+    stream.seal_here()
+    stream.serve()
+    stream.post(*TEN, *TEN[:5])
+    until(lambda: stream.operator.metrics()["loghold_sealer_lag", "d"] == 5, "a chunk is sealed")
+    right = stream.plan.read_text()
+    for count, (old, new) in enumerate([('type = "i64"', 'type = "utf8"'), ('"d"', '"e"'), ("/store", "/stoer")], 1):
+        stream.plan.write_text(right.replace(old, new))
+        stream.serving.running.signal(signal.SIGHUP)
+        until(lambda count=count: stream.said().count("stay as they were") == count, f"{new} is refused")
+        assert stream.rows("d.t") == 15
+    stream.expect("settings_refused")
+    # After a start with the wrong name, the right one must not answer without the unsealed records.
+    stream.stop()
+    stream.plan.write_text(right.replace('"d"', '"e"'))
+    stream.serve("--bucket", f"all={stream.store}")
+    assert not stream.has("d.t") and not stream.has("e.t")
+
+
+def test_a_load_fails_soon_if_the_store_has_been_silent_since_the_start(stream: Streaming) -> None:
+    stream.in_bucket().mode = "silent"
+    stream.serve()
+    began = time.monotonic()
+    assert not stream.has("d.t") and time.monotonic() - began < 20
+    stream.expect("bucket_away", "table_failing")

@@ -159,6 +159,8 @@ def test_a_late_record_costs_one_row_and_a_damaged_store_only_its_own_tables(str
     stream.expect("records_rejected", "sealing_halted", "table_failing")
     manifest.write_bytes(sound)
     stream.expect("records_rejected", "sealing_halted")
+    min(other.store.glob("chunks/*/t.parquet")).unlink()
+    stream.expect("records_rejected", "sealing_halted", "files_missing")
 
 
 def test_a_name_stays_with_its_store_and_a_store_that_is_sealed_again_has_its_new_rows(stream: Streaming) -> None:

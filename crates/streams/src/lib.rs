@@ -13,6 +13,7 @@ mod catalog;
 mod change;
 mod condition;
 mod error;
+mod file_check;
 mod log;
 mod output;
 mod progress;

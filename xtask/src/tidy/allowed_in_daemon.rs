@@ -147,8 +147,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/streams/src/catalog/namespace.rs",
-        kinds: &[Locks, Spawns],
-        reason: "the last description of each table, and a task that reads footers",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the last description of each table, a task that reads footers, and loads that wait for a store",
     },
     Allowed {
         file: "crates/streams/src/catalog/sealed.rs",

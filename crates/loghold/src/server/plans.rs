@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use host::locked;
 use quantity::show_duration;
@@ -16,11 +18,16 @@ use url::Url;
 use crate::commands::sealing::read_plan;
 use crate::commands::sealing::seal::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, tell_sealed};
 use crate::config::{Job, Sealer};
-use crate::exit::{Failure, Outcome};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::output;
+use crate::runtime::start_thread;
+use crate::secrets::without_secrets;
 use crate::server::chosen::Chosen;
 use crate::settings::Settings;
+
+/// How long a reload waits for the stores of changed plans.
+const CHECK_MAX: Duration = Duration::from_secs(20);
 
 /// The streams of the logs that the settings name.
 #[derive(Debug, Default)]
@@ -52,6 +59,15 @@ struct PlanFile {
 impl Logs {
     /// Fails if the store of `--plan` cannot be opened. A directory is made, so that it can be served.
     pub(super) fn check(chosen: &Chosen) -> Outcome<()> {
+        for plan in chosen.config.sealers.iter().filter_map(|job| read_plan(&job.arguments.plan).ok()) {
+            if !is_served(&plan, chosen) {
+                Notes::new(&chosen.settings).say(&format!(
+                    "the tables of {} are not served: for that, name {} as a bucket",
+                    plan.dataset,
+                    without_secrets(&plan.store)
+                ));
+            }
+        }
         let Some((plan, _)) = &chosen.served else { return Ok(()) };
         if plan.dataset == "main" {
             Notes::new(&chosen.settings)
@@ -60,28 +76,23 @@ impl Logs {
         Ok(store_of(plan, chosen, &chosen.settings).map(drop)?)
     }
 
+    /// Fails if a changed plan does not fit its store, or if the store does not answer in time.
+    pub(super) fn expect_fit(chosen: &Arc<Chosen>, streams: &Streams) -> Outcome<()> {
+        let (sender, checked) = sync_channel(1);
+        let (wanted, streams) = (Wanted::by(chosen), streams.clone());
+        start_thread("plans", move || drop(sender.send(wanted.expect_fit(&streams))))?;
+        checked.recv_timeout(CHECK_MAX).unwrap_or_else(|_| {
+            Err(Failure::new(
+                Exit::Error,
+                "a changed plan cannot be checked, because its store does not answer",
+            ))
+        })
+    }
+
     /// Makes the streams what the settings ask for. Those of `before` that are no longer wanted are closed.
     pub(super) fn open(chosen: &Arc<Chosen>, streams: &Streams, before: &Logs) -> Logs {
-        let (arguments, config, mut wanted) = (&chosen.arguments, &chosen.config, Wanted::default());
-        if let Some(log) = &arguments.log {
-            wanted.of(log).keep.clone_from(&arguments.keep);
-        }
+        let (arguments, config, wanted) = (&chosen.arguments, &chosen.config, Wanted::by(chosen));
         let served = chosen.served.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
-        if let Some((log, plan)) = served {
-            wanted.add(log, PlanFile::settings(plan, chosen, chosen.settings.clone(), Sealing::Elsewhere));
-        }
-        for Job { arguments: Sealer { log, plan, force }, global, .. } in &config.sealers {
-            let mut global = global.clone();
-            global.ca_file.extend(chosen.settings.given.ca_file.iter().cloned());
-            let (settings, sealing) =
-                (Settings::resolve(&global, |_| None), if *force { Sealing::Forced } else { Sealing::Here });
-            wanted.add(log, PlanFile::settings(plan, chosen, settings, sealing));
-        }
-        for follower in config.followers.iter().map(|job| &job.arguments) {
-            if let Some(log) = &follower.log {
-                wanted.of(log).followers.push(follower.consumer.clone());
-            }
-        }
         before.names.iter().filter(|name| !wanted.0.contains_key(*name)).for_each(|name| streams.close(name));
         let names = wanted.0.keys().cloned().collect();
         for (name, (dir, settings)) in wanted.0 {
@@ -106,6 +117,39 @@ impl Logs {
 }
 
 impl Wanted {
+    fn by(chosen: &Arc<Chosen>) -> Wanted {
+        let (arguments, config, mut wanted) = (&chosen.arguments, &chosen.config, Wanted::default());
+        if let Some(log) = &arguments.log {
+            wanted.of(log).keep.clone_from(&arguments.keep);
+        }
+        if let Some(((_, log), plan)) = chosen.served.as_ref().zip(arguments.plan.as_ref()) {
+            wanted.add(log, PlanFile::settings(plan, chosen, chosen.settings.clone(), Sealing::Elsewhere));
+        }
+        for Job { arguments: Sealer { log, plan, force }, global, .. } in &config.sealers {
+            let mut global = global.clone();
+            global.ca_file.extend(chosen.settings.given.ca_file.iter().cloned());
+            let (settings, sealing) =
+                (Settings::resolve(&global, |_| None), if *force { Sealing::Forced } else { Sealing::Here });
+            wanted.add(log, PlanFile::settings(plan, chosen, settings, sealing));
+        }
+        for follower in config.followers.iter().map(|job| &job.arguments) {
+            if let Some(log) = &follower.log {
+                wanted.of(log).followers.push(follower.consumer.clone());
+            }
+        }
+        wanted
+    }
+
+    fn expect_fit(&self, streams: &Streams) -> Outcome<()> {
+        for (name, (_, settings)) in &self.0 {
+            for output in streams.get(name).iter().flat_map(Stream::outputs) {
+                let newer = settings.outputs.iter().find(|newer| newer.name == output.settings().name);
+                newer.map_or(Ok(()), |newer| output.expect_fit(&*newer.source))?;
+            }
+        }
+        Ok(())
+    }
+
     fn of(&mut self, log: &Path) -> &mut StreamSettings {
         &mut self.0.entry(name_of(log)).or_insert_with(|| (log.to_owned(), StreamSettings::default())).1
     }
@@ -126,12 +170,16 @@ fn name_of(path: &Path) -> String {
     whole.as_deref().unwrap_or(path).display().to_string()
 }
 
+/// Returns whether the store of a plan lies in a bucket that is served.
+fn is_served(plan: &Plan, chosen: &Chosen) -> bool {
+    let has = |url: Url| chosen.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some());
+    Url::parse(&plan.store).is_ok_and(has)
+}
+
 /// Opens the store of a plan. If it lies in a bucket that is served, it is at the same endpoint.
 fn store_of(plan: &Plan, chosen: &Chosen, settings: &Settings) -> Result<Store, Error> {
-    let url = Url::parse(&plan.store).ok().filter(|url| url.scheme() != "file");
-    let is_served = url
-        .is_some_and(|url| chosen.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some()));
-    let endpoint = chosen.arguments.source.as_ref().filter(|_| is_served);
+    let is_remote = !plan.store.starts_with("file:");
+    let endpoint = chosen.arguments.source.as_ref().filter(|_| is_remote && is_served(plan, chosen));
     settings.store_at(&plan.store, endpoint.map(|url| url.as_str().trim_end_matches('/')))
 }
 

@@ -102,7 +102,9 @@ impl Supervisor {
             let credentials = Credentials::read(&newer.arguments)?;
             newer.expect_plans()?;
             Logs::check(&newer)?;
-            self.apply(Arc::new(newer), &before)?;
+            let newer = Arc::new(newer);
+            Logs::expect_fit(&newer, &self.daemon.streams)?;
+            self.apply(newer, &before)?;
             self.daemon.credentials.replace(credentials);
             Ok(())
         });

@@ -255,6 +255,11 @@ impl LiveTables {
         })
     }
 
+    /// Returns whether the next snapshot has to ask the store first. It waits for nothing.
+    pub fn needs_store(&self) -> bool {
+        self.joined.try_lock().is_ok_and(|joined| joined.is_none())
+    }
+
     /// Returns whether a sealer would make a chunk of the unsealed records now. It never asks the store.
     pub fn is_due(&self, log: &Reader) -> bool {
         let taken = |known: &mut Joined| Some((Arc::clone(&known.head.as_ref()?.ground), known.scout.take()));

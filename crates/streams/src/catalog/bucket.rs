@@ -75,6 +75,11 @@ impl CatalogBucket {
         seen.unreadable.is_empty() && seen.stores.as_ref().is_some_and(|stores| !stores.contains(store))
     }
 
+    /// Returns whether the last search has found this store.
+    pub(super) fn has(&self, store: &Named) -> bool {
+        locked(&self.seen).stores.as_ref().is_some_and(|stores| stores.contains(store))
+    }
+
     /// Takes the result of a search; `None` if the bucket has failed.
     pub(super) fn note(&self, search: Option<Search>, is_first: bool) {
         let mut seen = locked(&self.seen);

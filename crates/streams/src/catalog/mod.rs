@@ -24,6 +24,7 @@ use crate::catalog::sealed::Sealed;
 use crate::catalog::search::search;
 use crate::condition::{Concern, Condition};
 use crate::error::Error;
+use crate::file_check;
 use crate::output::Output;
 use crate::streams::Streams;
 
@@ -155,7 +156,9 @@ impl Catalog {
                     state.names.plan(plan.dataset.clone(), store.clone());
                 }
             }
-            for (name, _) in state.names.0.iter().filter(|(_, known)| **known == store) {
+            // A store that holds another dataset than its plan says must fail, and not answer without the log.
+            let is_own = |known: &Named| *known == store || (known.url == store.url && bucket.has(known));
+            for (name, _) in state.names.0.iter().filter(|(_, known)| is_own(known)) {
                 live.entry(name.clone()).or_insert_with(|| Arc::clone(&output));
             }
         }
@@ -213,7 +216,7 @@ impl Catalog {
         }
     }
 
-    /// Returns the sealed datasets that could not be loaded. It waits for nothing.
+    /// Returns the sealed datasets that could not be loaded, or that lack files. It waits for nothing.
     pub fn health(&self) -> Vec<Condition> {
         let state = locked(&self.0.state);
         let unreadable = state.buckets.iter().flat_map(|bucket| {
@@ -230,18 +233,20 @@ impl Catalog {
         });
         let mut all: Vec<String> = unreadable.chain(failing).collect();
         all.sort();
-        all.into_iter().map(|what| Concern::TableFailing.because(what)).collect()
+        let incomplete = state.opened.iter().filter_map(|(name, (_, namespace))| match &namespace.contents {
+            Contents::Sealed(sealed) => file_check::condition(name, &sealed.missing()),
+            Contents::Live(_) => None,
+        });
+        all.into_iter().map(|what| Concern::TableFailing.because(what)).chain(incomplete).collect()
     }
 
-    /// Asks again what has failed, so that a condition ends when its cause does, and not only with the next query.
+    /// Checks the sealed datasets that were queried, so that a condition begins and ends without the next query.
     pub async fn look_again(&self) {
         let buckets = {
             let state = locked(&self.0.state);
             for (_, namespace) in state.opened.values() {
-                if let Contents::Sealed(sealed) = &namespace.contents
-                    && sealed.failure().is_some()
-                {
-                    sealed.ask_aside();
+                if let Contents::Sealed(sealed) = &namespace.contents {
+                    sealed.check_aside();
                 }
             }
             state.buckets.clone()

@@ -1,6 +1,7 @@
 //! `Namespace`: one dataset as engines get it, table by table.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +20,9 @@ const FOOTER_READERS: usize = 8;
 
 /// How many loads of one dataset have a thread at a time. The others wait, and then find the work done.
 const LOADS_MAX: usize = 2;
+
+/// How often a load that waits checks whether it waits for a silent store.
+const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// One dataset in a bucket that engines can read.
 #[derive(Debug)]
@@ -84,10 +88,21 @@ impl Namespace {
     /// # Errors
     /// [`Error::Tables`] when the store is damaged or away, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
-        let sealed = match &self.contents {
-            Contents::Sealed(sealed) => sealed.look(self.stale_max).await?,
-            Contents::Live(_) => Dataset::default(),
+        let output = match &self.contents {
+            Contents::Sealed(sealed) => return self.load_of(sealed.look(self.stale_max).await?, name).await,
+            Contents::Live(output) => output,
         };
+        let mut load = pin!(self.load_of(Dataset::default(), name));
+        loop {
+            match tokio::time::timeout(ASK_EVERY, &mut load).await {
+                Ok(loaded) => return loaded,
+                Err(_) => output.expect_answer()?,
+            }
+        }
+    }
+
+    /// `sealed` has the tables of a dataset whose log is not here.
+    async fn load_of(self: &Arc<Self>, sealed: Dataset, name: &str) -> Result<Option<IcebergTable>, Error> {
         let turn = Arc::clone(&self.loads).acquire_owned().await;
         let (own, name) = (Arc::clone(self), name.to_owned());
         blocking(move || {

@@ -9,12 +9,20 @@ use sealer::{Dataset, SealedTables, Store};
 use tokio::sync::Mutex as Turn;
 
 use crate::error::{Error, blocking};
+use crate::file_check::FileCheck;
 
 /// How long a load waits for a store whose tables are known.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
+/// How often the chain and some files are checked without a query: in a bucket that was well, and otherwise.
+const CHECK_BUCKET_EVERY: Duration = Duration::from_mins(1);
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(super) struct Sealed {
+    store: Store,
+    /// Locked for a whole check.
+    files: Arc<Turn<FileCheck>>,
     /// Locked while the store is asked. Those that wait for it take no thread.
     tables: Arc<Turn<SealedTables>>,
     last: Arc<Mutex<Last>>,
@@ -28,13 +36,18 @@ struct Last {
     /// Why the last look failed.
     failure: Option<sealer::Error>,
     is_slow: bool,
+    /// When the last check began, and the files that it did not find.
+    checked_at: Duration,
+    missing: Vec<String>,
 }
 
 impl Sealed {
     pub(super) fn new(store: &Store, clock: &Clock) -> Sealed {
         Sealed {
             tables: Arc::new(Turn::new(SealedTables::of(store))),
-            last: Arc::default(),
+            store: store.clone(),
+            files: Arc::default(),
+            last: Arc::new(Mutex::new(Last { checked_at: clock.monotonic(), ..Last::default() })),
             clock: clock.clone(),
         }
     }
@@ -69,11 +82,41 @@ impl Sealed {
     }
 
     /// Asks the store in a thread that nobody waits for, unless it is being asked.
-    pub(super) fn ask_aside(&self) {
+    fn ask_aside(&self) {
         if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
             let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
             tokio::task::spawn_blocking(move || look(&mut tables, &last, &clock).map(drop));
         }
+    }
+
+    /// Checks the chain and some of its files in threads that nobody waits for, if that is due.
+    pub(super) fn check_aside(&self) {
+        let (now, is_failing) = (self.clock.monotonic(), self.failure().is_some());
+        let known = {
+            let mut last = locked(&self.last);
+            let is_cheap = self.store.url().starts_with("file:") || is_failing || !last.missing.is_empty();
+            if now.saturating_sub(last.checked_at) < if is_cheap { CHECK_EVERY } else { CHECK_BUCKET_EVERY } {
+                return;
+            }
+            last.checked_at = now;
+            last.known.clone()
+        };
+        self.ask_aside();
+        let (Some((dataset, _)), Ok(mut files)) = (known, Arc::clone(&self.files).try_lock_owned()) else {
+            return;
+        };
+        let (store, last) = (self.store.clone(), Arc::clone(&self.last));
+        tokio::task::spawn_blocking(move || {
+            // A store that does not answer has a condition of its own.
+            if let Ok(missing) = files.check(&store, dataset.chunks()) {
+                locked(&last).missing = missing;
+            }
+        });
+    }
+
+    /// Returns the files that the last check did not find.
+    pub(super) fn missing(&self) -> Vec<String> {
+        locked(&self.last).missing.clone()
     }
 
     /// Returns why the tables could not be loaded the last time. An outage only counts if nothing is known.

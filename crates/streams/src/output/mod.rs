@@ -1,7 +1,6 @@
 //! `Output`: the dataset that one plan makes of a stream: its chain of manifests, its unsealed head, and its sealer
 //! if that runs here.
 
-mod files;
 mod sealing;
 mod seen;
 
@@ -13,12 +12,12 @@ use std::time::Duration;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, LiveTables, Manifest, Misfits, Plan, Scratch, Store};
+use sealer::{Dataset, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store};
 
 use crate::condition::Condition;
 use crate::error::Error;
+use crate::file_check::FileCheck;
 use crate::log::stream_log::StreamLog;
-use crate::output::files::FileCheck;
 use crate::output::sealing::Running;
 pub(crate) use crate::output::sealing::Turn;
 use crate::output::seen::Seen;
@@ -161,6 +160,24 @@ impl Output {
         let _reported = self.read_plan();
     }
 
+    /// Checks a changed plan before it takes the place of one whose tables work. Waits for the store.
+    ///
+    /// # Errors
+    /// Those that the tables or the sealer would have with the new plan.
+    pub fn expect_fit(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
+        let (Ok((tables, log)), Ok(plan)) = (self.tables(), source.plan()) else { return Ok(()) };
+        let Some(known) = tables.live.outlook(&log).filter(|_| *tables.plan != plan) else { return Ok(()) };
+        let (store, is_same_sealer) = (source.store(&plan)?, plan.consumer == tables.plan.consumer);
+        let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
+        newer.refresh(&log)?;
+        let is_empty = |outlook: &Outlook| outlook.dataset.chunks().is_empty();
+        if is_same_sealer && !is_empty(&known) && newer.outlook(&log).as_ref().is_some_and(is_empty) {
+            let what = format!("{} has none of the chunks that were sealed so far", store.url());
+            return Err(sealer::Error::plan("store", what));
+        }
+        Ok(())
+    }
+
     fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
         let read = self.settings().source.plan()?;
         let mut plan = locked(&self.plan);
@@ -215,19 +232,28 @@ impl Output {
     /// Those of [`LiveTables::snapshot`].
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
         let (tables, log) = self.tables()?;
-        let is_silent = locked(&self.seen)
-            .asked_since
-            .is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX);
-        if is_silent && tables.live.outlook(&log).is_none() {
-            let what = format!(
-                "the manifests of {} are not read yet: the store is slow, or does not answer",
-                tables.store.url()
-            );
+        self.expect_answer()?;
+        let snapshot = tables.live.snapshot(&log);
+        locked(&self.seen).load_failure = snapshot.as_ref().err().cloned();
+        snapshot
+    }
+
+    /// Fails if a snapshot needs the store, and the store has been silent for a while. It waits for nothing.
+    pub(crate) fn expect_answer(&self) -> Result<(), sealer::Error> {
+        let asked_since = locked(&self.seen).asked_since;
+        if asked_since.is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX)
+            && self.needs_store()
+        {
+            let what = "the manifests are not read yet: the store is slow, or does not answer".to_owned();
             return Err(sealer::Error::Store { what, is_transient: true });
         }
-        let snapshot = tables.live.snapshot(&log);
-        locked(&self.seen).note_load(snapshot.as_ref().err());
-        snapshot
+        Ok(())
+    }
+
+    fn needs_store(&self) -> bool {
+        self.tables
+            .try_lock()
+            .is_ok_and(|tables| tables.as_ref().is_none_or(|tables| tables.live.needs_store()))
     }
 
     /// Returns the names of the tables: those of the plan, and those of earlier plans if the store was read.
@@ -303,7 +329,7 @@ impl Output {
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let (settings, plan) = (self.settings(), self.known_plan());
         let dataset = plan.as_ref().map_or(settings.name.as_str(), |plan| &plan.dataset);
-        locked(&self.seen).conditions(dataset, settings.sealing, self.now())
+        locked(&self.seen).conditions(dataset, settings.sealing, self.needs_store(), self.now())
     }
 
     fn now(&self) -> Duration {

@@ -8,6 +8,7 @@ use rtrans::TransId;
 use sealer::{Error, Halt, Misfits, Outlook, Step};
 
 use crate::condition::{Concern, Condition};
+use crate::file_check;
 use crate::output::Sealing;
 
 /// How long a chunk may be due, plus the time for its bytes at the lowest speed, and how long a store may be silent.
@@ -23,8 +24,6 @@ pub(super) struct Seen {
     /// Why the last look failed, and the last snapshot.
     pub(super) failure: Option<Error>,
     pub(super) load_failure: Option<Error>,
-    /// Whether a snapshot can be taken without the store.
-    is_joined: bool,
     /// Set while a look waits for the store.
     pub(super) asked_since: Option<Duration>,
     pub(super) refreshed_at: Option<Duration>,
@@ -47,7 +46,6 @@ impl Seen {
     /// Takes the result of a look. For a dataset that is sealed elsewhere, `due` says whether a chunk is due, and
     /// about how large it is.
     pub(super) fn note(&mut self, outlook: Option<&Outlook>, due: Option<(bool, u64)>, now: Duration) {
-        self.is_joined = outlook.is_some();
         self.halt = outlook.and_then(|outlook| outlook.halt.clone());
         let first_unsealed = outlook.and_then(|outlook| outlook.first_unsealed);
         if let Some((is_due, bytes)) = due {
@@ -63,12 +61,6 @@ impl Seen {
             self.note_rejected(outlook.misfits.as_ref(), now);
         }
         self.rejected_at.take_if(|_| rejected == 0);
-    }
-
-    /// Takes the result of a snapshot. It may have read the store while a look still waits for it.
-    pub(super) fn note_load(&mut self, failure: Option<&Error>) {
-        self.is_joined |= failure.is_none();
-        self.load_failure = failure.cloned();
     }
 
     /// Takes the result of a step of the sealer, or that none was due.
@@ -92,14 +84,21 @@ impl Seen {
         self.sealed_at.is_some_and(|at| now.saturating_sub(at) < PATIENCE)
     }
 
-    pub(super) fn conditions(&self, dataset: &str, sealing: Sealing, now: Duration) -> Vec<Condition> {
+    /// `needs_store` says whether the next snapshot has to ask the store.
+    pub(super) fn conditions(
+        &self,
+        dataset: &str,
+        sealing: Sealing,
+        needs_store: bool,
+        now: Duration,
+    ) -> Vec<Condition> {
         let mut conditions = Vec::from_iter(self.of_sealer(dataset, sealing, now));
         let is_silent = self.asked_since.is_some_and(|since| now.saturating_sub(since) > PATIENCE);
         // An outage of the store does no harm as long as the log has all that the known chunks lack.
-        let failure = self.failure.as_ref().filter(|error| !self.is_joined || !error.is_transient());
+        let failure = self.failure.as_ref().filter(|error| needs_store || !error.is_transient());
         let failure = failure.or(self.load_failure.as_ref()).map(ToString::to_string);
-        let failure = failure
-            .or_else(|| (is_silent && !self.is_joined).then(|| "the store does not answer".to_owned()));
+        let failure =
+            failure.or_else(|| (is_silent && needs_store).then(|| "the store does not answer".to_owned()));
         let is_told =
             |why: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *why);
         if let Some(why) = failure.filter(|why| !is_told(why) || self.refreshed_at.is_some()) {
@@ -107,13 +106,7 @@ impl Seen {
                 Concern::TableFailing.because(format!("the tables of {dataset} cannot be read: {why}")),
             );
         }
-        if !self.missing.is_empty() {
-            let what = format!(
-                "files of {dataset} are not in its store, or are cut short: {}",
-                self.missing.join(", ")
-            );
-            conditions.push(Concern::FilesMissing.because(what));
-        }
+        conditions.extend(file_check::condition(dataset, &self.missing));
         if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTED_FOR) {
             let records = counted(self.rejected.unwrap_or(0), "record");
             let why = self.reason.as_ref().map(|reason| format!(", such as {reason}")).unwrap_or_default();

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use sealer::{Error, Manifest, Store};
 
+use crate::condition::{Concern, Condition};
+
 /// How many chunks one check covers in a directory. In a bucket each file costs a request, so it covers one.
 const CHUNKS_IN_DIRECTORY: usize = 256;
 
@@ -41,4 +43,11 @@ impl FileCheck {
         self.missing = missing.into_iter().take(MISSING_MAX).collect();
         Ok(self.missing.iter().cloned().collect())
     }
+}
+
+/// Returns the condition for the missing files of a dataset, if there are any.
+pub(crate) fn condition(dataset: &str, missing: &[String]) -> Option<Condition> {
+    let what =
+        || format!("files of {dataset} are not in its store, or are cut short: {}", missing.join(", "));
+    (!missing.is_empty()).then(|| Concern::FilesMissing.because(what()))
 }
