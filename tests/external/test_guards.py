@@ -2,8 +2,12 @@
 
 import base64
 import concurrent.futures
+import http.client
 import resource
+import signal
 import socket
+
+import pytest
 
 from hold import until
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
@@ -75,3 +79,19 @@ def test_a_token_allows_only_its_scopes_and_each_destructive_call_leaves_a_line(
     assert "DELETE /v1/log/consumers/mine: refused (no_scope)" in stream.said()
     described = stream.operator.ask("/openapi.json", Authorization=f"Bearer {READ}")["paths"]
     assert described["/v1/log/trim"]["post"]["security"][1] == {"token": ["administer"]}
+
+
+def test_a_token_that_is_removed_gets_no_more_records_on_an_open_stream(stream: Streaming) -> None:
+    (stream.place / "tokens").write_text(f"{READ} read\n{ALL}\n")
+    stream.serve_alone("--log", stream.log, "--http-token", stream.place / "tokens")
+    stream.post({"n": 1}, Authorization=f"Bearer {ALL}")
+    removed, kept = (stream.operator.open("/v1/log/records?follow&from=1", Authorization=f"Bearer {token}") for token in (READ, ALL))
+    assert removed.readline() == kept.readline() != b""
+    (stream.place / "tokens").write_text(ALL)
+    stream.serving.running.signal(signal.SIGHUP)
+    until(lambda: "read again" in stream.said(), "the reload")
+    stream.post({"n": 2}, Authorization=f"Bearer {ALL}")
+    assert kept.readline()
+    with pytest.raises(http.client.IncompleteRead) as broken:
+        removed.read()
+    assert not broken.value.partial.strip()

@@ -159,7 +159,8 @@ def test_a_late_record_costs_one_row_and_a_damaged_store_only_its_own_tables(str
     stream.expect("records_rejected", "sealing_halted", "table_failing")
     manifest.write_bytes(sound)
     stream.expect("records_rejected", "sealing_halted")
-    min(other.store.glob("chunks/*/t.parquet")).unlink()
+    file = min(other.store.glob("chunks/*/t.parquet"))
+    file.write_bytes(bytes(file.stat().st_size))
     stream.expect("records_rejected", "sealing_halted", "files_missing")
 
 
@@ -245,3 +246,24 @@ def test_the_catalog_answers_as_its_specification_says(stream: Streaming) -> Non
     assert ask("namespaces/d/tables/t", **{"If-None-Match": f'"other", W/{tag}'})[0] == 304
     stream.post({"n": 1})
     assert ask("namespaces/d/tables/t", **{"If-None-Match": tag})[0] == 200
+
+
+def test_a_damaged_record_stops_the_table_until_it_is_given_up_as_the_manual_says(stream: Streaming) -> None:
+    stream.write_plan(records=10)
+    stream.append(*({"n": n} for n in range(1, 21)))
+    stream.seal()
+    for n in range(21, 29):
+        stream.append({"n": n, "mark": f"record {n}"})
+    [file] = stream.log.glob("*/data.0")
+    file.write_bytes(file.read_bytes().replace(b"record 25", b"record 52"))
+    stream.seal_here()
+    stream.serve()
+    until(lambda: "table_failing" in stream.troubles() or "job_failing" in stream.troubles(), "the damage is told")
+    assert not stream.has("d.t") and "25" in stream.operator.ask("/v1/status")["troubles"][0]["what"]
+    manual = (pathlib.Path(__file__).parents[2] / "docs/repairing.md").read_text()
+    commands = manual.split("## A damaged record that is not sealed")[1].split("```")[1].removeprefix("text")
+    script = f'loghold() {{ {stream.hold.binary} "$@"; }}{commands}'
+    subprocess.run(["sh", "-ec", script], cwd=stream.place, env=environment(), check=True, timeout=120)
+    until(lambda: stream.has("d.t"), "the table answers")
+    run(stream, DUCKDB, 'assert sql("SELECT list(n ORDER BY n) FROM lh.d.t") == [([*range(1, 25), 26, 27, 28],)]')
+    stream.expect()

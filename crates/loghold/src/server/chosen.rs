@@ -61,7 +61,7 @@ impl Chosen {
             return Ok(());
         }
         Err(Failure::usage(
-            "other addresses, a first bucket, and keys, a token or a certificate where there was none need a restart",
+            "other addresses need a restart, and so does adding or removing the first bucket, keys, a token or a certificate",
         ))
     }
 

@@ -57,9 +57,20 @@ struct PlanFile {
 }
 
 impl Logs {
-    /// Fails if the store of `--plan` cannot be opened. A directory is made, so that it can be served.
+    /// Fails if the store of `--plan` cannot be opened. A directory is made, so that it can be served. Warns of
+    /// plans that will not do what they seem to.
     pub(super) fn check(chosen: &Chosen) -> Outcome<()> {
-        for plan in chosen.config.sealers.iter().filter_map(|job| read_plan(&job.arguments.plan).ok()) {
+        let sealed = chosen.config.sealers.iter().map(|job| &job.arguments);
+        for (plan, log) in sealed.filter_map(|sealer| Some((read_plan(&sealer.plan).ok()?, &sealer.log))) {
+            if let Some((served, _)) = chosen.served.as_ref().filter(|(_, own)| name_of(own) == name_of(log))
+                && served.consumer == plan.consumer
+                && served.store != plan.store
+            {
+                Notes::new(&chosen.settings).say(&format!(
+                    "the plans of {} and {} share the consumer {}, so a trim may take records that one of them needs: set `consumer` in one",
+                    served.dataset, plan.dataset, plan.consumer
+                ));
+            }
             if !is_served(&plan, chosen) {
                 Notes::new(&chosen.settings).say(&format!(
                     "the tables of {} are not served: for that, name {} as a bucket",

@@ -97,6 +97,17 @@ impl Tokens {
         self.0.store(other.0.load_full());
     }
 
+    /// Returns a check of whether the token in a request still has a scope. `None` if it does not have it now.
+    pub(super) fn watch(
+        &self,
+        headers: &HeaderMap,
+        scope: Scope,
+    ) -> Option<impl Fn() -> bool + Send + use<>> {
+        let (tokens, headers) = (self.clone(), headers.clone());
+        let is_allowed = move || tokens.scopes(&headers).is_some_and(|scopes| scopes.has(scope));
+        is_allowed().then_some(is_allowed)
+    }
+
     /// Returns the scopes of the token in a request. Log shippers send it as the password of any user.
     ///
     /// Digests are compared, so that the response time reveals nothing about a token.

@@ -75,6 +75,10 @@ impl CatalogBucket {
         seen.unreadable.is_empty() && seen.stores.as_ref().is_some_and(|stores| !stores.contains(store))
     }
 
+    pub(super) fn is_directory(&self) -> bool {
+        self.url.scheme() == "file"
+    }
+
     /// Returns whether the last search has found this store.
     pub(super) fn has(&self, store: &Named) -> bool {
         locked(&self.seen).stores.as_ref().is_some_and(|stores| stores.contains(store))

@@ -129,8 +129,10 @@ impl Catalog {
         // The client is that of the bucket. The URL only adds the path.
         let store = Store::of_client(&location, Arc::clone(&bucket.store))?;
         let streams = &self.0.streams;
-        let contents =
-            output.map_or_else(|| Contents::Sealed(Sealed::new(&store, streams.clock())), Contents::Live);
+        let contents = output.map_or_else(
+            || Contents::Sealed(Sealed::new(&store, bucket.is_directory(), streams.clock())),
+            Contents::Live,
+        );
         let namespace =
             Arc::new(Namespace::new((location, store), contents, streams.objects(), bucket.stale_max));
         state.opened.insert(name.to_owned(), (bucket, Arc::clone(&namespace)));

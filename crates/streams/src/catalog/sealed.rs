@@ -21,6 +21,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Sealed {
     store: Store,
+    is_directory: bool,
     /// Locked for a whole check.
     files: Arc<Turn<FileCheck>>,
     /// Locked while the store is asked. Those that wait for it take no thread.
@@ -42,10 +43,11 @@ struct Last {
 }
 
 impl Sealed {
-    pub(super) fn new(store: &Store, clock: &Clock) -> Sealed {
+    pub(super) fn new(store: &Store, is_directory: bool, clock: &Clock) -> Sealed {
         Sealed {
             tables: Arc::new(Turn::new(SealedTables::of(store))),
             store: store.clone(),
+            is_directory,
             files: Arc::default(),
             last: Arc::new(Mutex::new(Last { checked_at: clock.monotonic(), ..Last::default() })),
             clock: clock.clone(),
@@ -94,7 +96,7 @@ impl Sealed {
         let (now, is_failing) = (self.clock.monotonic(), self.failure().is_some());
         let known = {
             let mut last = locked(&self.last);
-            let is_cheap = self.store.url().starts_with("file:") || is_failing || !last.missing.is_empty();
+            let is_cheap = self.is_directory || is_failing || !last.missing.is_empty();
             if now.saturating_sub(last.checked_at) < if is_cheap { CHECK_EVERY } else { CHECK_BUCKET_EVERY } {
                 return;
             }
@@ -105,10 +107,10 @@ impl Sealed {
         let (Some((dataset, _)), Ok(mut files)) = (known, Arc::clone(&self.files).try_lock_owned()) else {
             return;
         };
-        let (store, last) = (self.store.clone(), Arc::clone(&self.last));
+        let (store, is_directory, last) = (self.store.clone(), self.is_directory, Arc::clone(&self.last));
         tokio::task::spawn_blocking(move || {
             // A store that does not answer has a condition of its own.
-            if let Ok(missing) = files.check(&store, dataset.chunks()) {
+            if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
                 locked(&last).missing = missing;
             }
         });

@@ -311,7 +311,8 @@ impl Output {
 
     fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
         let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
-        let missing = locked(&self.files).check(&tables.store, outlook.dataset.chunks())?;
+        let is_directory = tables.store.url().starts_with("file:");
+        let missing = locked(&self.files).check(&tables.store, is_directory, outlook.dataset.chunks())?;
         locked(&self.seen).missing = missing;
         Ok(())
     }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::routing::{MethodFilter, MethodRouter};
 use data_manager::suggestion::nearest;
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -175,7 +176,14 @@ impl Route {
             std::mem::swap(&mut call.body, &mut body);
         }
         expect_empty(body).await?;
-        (self.run)(call, given).await
+        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| self.method == Method::GET);
+        let is_allowed =
+            tokens.zip(self.scope).and_then(|(tokens, scope)| tokens.watch(&call.headers, scope));
+        let answer = (self.run)(call, given).await?;
+        Ok(match is_allowed.filter(|_| answer.body().size_hint().exact().is_none()) {
+            Some(is_allowed) => answer.map(|body| while_allowed(body, is_allowed)),
+            None => answer,
+        })
     }
 
     /// Returns the texts of the parameters in a query. Those that may be repeated are arrays.
@@ -228,6 +236,13 @@ impl Route {
         }
         if self.method == Method::GET { Ok(()) } else { expect_unconditional(headers) }
     }
+}
+
+/// Breaks a streamed answer off before its next piece, once a reload has taken its token away.
+fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
+    let checked =
+        move |piece| if is_allowed() { piece } else { Err(axum::Error::new("the token was removed")) };
+    Body::from_stream(body.into_data_stream().map(checked))
 }
 
 fn not_utf8() -> Problem {
