@@ -4,6 +4,7 @@ of many chunks, compared with a glob over their files."""
 import http.client
 import itertools
 import json
+import os
 import pathlib
 import statistics
 import subprocess
@@ -21,6 +22,8 @@ CHUNKS = [300, 3_000, 100_000]
 # A glob over more files takes minutes.
 GLOB_MAX = 3_000
 LOOKS = 200
+# The unsealed records of a large head: 500 MB.
+HEAD_RECORDS, HEAD_RECORD_BYTES = 2_500_000, 200
 
 PLAN = """
 dataset = "trial"
@@ -180,6 +183,33 @@ def one_block(daemons: Daemons, home: pathlib.Path, chunks: int) -> Iterator[Fig
             yield ratio(f"one block of {chunks:,} chunks in DuckDB / its description", asked[TABLE], times[-10:], "ms")
 
 
+def processor_ms(pid: int) -> float:
+    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) * 1000 / os.sysconf("SC_CLK_TCK")
+
+
+def large_head(daemons: Daemons, home: pathlib.Path) -> Figure:
+    """Measures the daemon's processor time for a load after an append, with everything that it does in between,
+    beside that for the first load."""
+    store, log, plan, port = home / "store", home / "log", home / "plan.toml", free_port()
+    store.mkdir()
+    plan.write_text(PLAN.format(store=store, records=10**9).replace('"i64" }', '"i64" }, { name = "text", type = "utf8" }'))
+    append = [daemons.binary, "log", "--log", str(log), "append"]
+    with open(home / "records", "w") as records:
+        records.writelines(f'{{"n":{number:10},"text":"{os.urandom(HEAD_RECORD_BYTES // 2 - 13).hex()}"}}\n' for number in range(HEAD_RECORDS))
+    with open(home / "records") as records:
+        subprocess.run([*append, "--create"], stdin=records, check=True, stdout=subprocess.DEVNULL)
+    words = [daemons.binary, "-q", "serve", "--s3", str(port), "--data-dir", f"{home}/hold", "--plan", str(plan), "--log", str(log)]
+    with running(words, port) as pid:
+        of_table(port)
+        first = processor_ms(pid)
+        for _ in range(LOOKS):
+            subprocess.run(append, input=b'{"n": 1}\n', check=True, stdout=subprocess.DEVNULL)
+            of_table(port)
+        each = (processor_ms(pid) - first) / LOOKS
+    return ratio("500 MB unsealed: processor time of a load / of the first", [each], [first], "ms")
+
+
 def measure(daemons: Daemons, rounds: int) -> Iterator[Figure]:
     for source in (TABLE, GLOB):
         yield fresh_records(daemons, 20 * rounds, source)
@@ -187,3 +217,5 @@ def measure(daemons: Daemons, rounds: int) -> Iterator[Figure]:
         # On a disk, each of the many small files would be synced.
         with tempfile.TemporaryDirectory(prefix="loghold-bench-", dir="/dev/shm") as home:
             yield from one_block(daemons, pathlib.Path(home), chunks)
+    with tempfile.TemporaryDirectory(dir=daemons.home) as home:
+        yield large_head(daemons, pathlib.Path(home))

@@ -18,7 +18,7 @@ from servers import Garage, Moto, OtherMoto, S3sFs
 
 
 # The slowest files come first, so that no worker starts one of them at the end.
-LONGEST_FIRST = ["test_fleet", "test_machines", "test_packages", "test_serve_bucket", "test_engine_versions", "test_log_calls"]
+LONGEST_FIRST = ["test_fleet", "test_machines", "test_packages", "test_serve_bucket", "test_progress", "test_engine_versions", "test_log_calls"]
 
 
 def pytest_collection_modifyitems(items):

@@ -58,7 +58,8 @@ def run(stream: Streaming, engine: str, program: str) -> None:
     """Runs a program with an engine in a process of its own. It asserts what it needs to."""
     head = f"ADDRESS, HTTP = {stream.serving.address!r}, {stream.operator.address!r}"
     variables = environment(TZ="UTC", AWS_EC2_METADATA_DISABLED="true", PYTHONPATH=str(CHDB if engine is CLICKHOUSE else HTTPFS))
-    done = subprocess.run([sys.executable, "-c", head + COMMON + engine + program], capture_output=True, text=True, env=variables, cwd=stream.place, timeout=180, check=False)
+    words = [sys.executable, "-c", head + COMMON + engine + program]
+    done = subprocess.run(words, capture_output=True, text=True, env=variables, cwd=stream.place, timeout=180, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
 
 

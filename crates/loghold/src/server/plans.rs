@@ -227,7 +227,7 @@ impl PlanSource for PlanFile {
         match event {
             Event::Began(plan) => say_of_plan(plan, notes),
             Event::Sealed(chunk, rejected) => {
-                drop(tell_sealed(chunk, rejected, &mut locked(&self.out), notes))
+                drop(tell_sealed(chunk, rejected, &mut locked(&self.out), notes));
             }
             Event::Overtaken => notes.say(OVERTAKEN),
             Event::Unplaced(misfits) => say_misfits(notes, Some(misfits), UNPLACED),
