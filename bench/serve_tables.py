@@ -48,6 +48,8 @@ for name in ("httpfs", "avro", "iceberg"):
     connection.execute(f"LOAD '{folder}/extensions/v{duckdb.__version__}/{name}.duckdb_extension'")
 connection.execute(f"SET s3_endpoint='127.0.0.1:{port}'; SET s3_use_ssl=false; SET s3_url_style='path'")
 connection.execute(f"ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT 'http://127.0.0.1:{port}', AUTHORIZATION_TYPE 'none')")
+# After two seconds DuckDB would draw a bar between the answers.
+connection.execute("SET enable_progress_bar = false")
 for line in sys.stdin:
     condition, wanted = json.loads(line)
     while connection.execute(f"SELECT count(*) FROM {source} WHERE {condition}").fetchone()[0] < wanted:
