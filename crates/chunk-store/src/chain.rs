@@ -123,7 +123,7 @@ impl ManifestChain {
     /// checked before it is written, by the rules with which every reader checks it:
     ///
     /// 1. It is consistent in itself, and decodes to itself.
-    /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset.
+    /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset and version.
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
     /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
     /// 5. The manifest before it is still in the store. No reader would get past a hole.
@@ -275,6 +275,11 @@ impl ManifestChain {
         self.live.iter().filter_map(|place| self.manifests.get(*place)).collect()
     }
 
+    /// Returns the last of the [live](Self::live) chunks.
+    pub fn last_live(&self) -> Option<&Manifest> {
+        self.manifests.get(*self.live.last()?)
+    }
+
     /// Returns the first of the [live](Self::live) chunks that ends at or after both this record and this
     /// block.
     pub fn live_from(&self, transid: u64, block: u64) -> Option<&Manifest> {
@@ -312,6 +317,9 @@ impl ManifestChain {
                 "it is of the dataset {:?}, the others of {:?}",
                 manifest.dataset, last.dataset
             ));
+        }
+        if let Some(last) = self.last().filter(|last| last.version != manifest.version) {
+            return Err(format!("it has version {}, and the others have {}", manifest.version, last.version));
         }
         if !manifest.replaces.is_empty() {
             return self
@@ -505,7 +513,8 @@ mod tests {
         let first = manifest(None, 0, 9);
         assert!(chain.publish(&first).unwrap());
         let good = manifest(Some(&first), 10, 19);
-        let changes: [fn(&mut Manifest); 6] = [
+        let changes: [fn(&mut Manifest); 7] = [
+            |m| m.version = 2,
             |m| m.sequence = 3,
             |m| m.previous = Some("0".repeat(64)),
             |m| m.dataset = "other".to_owned(),

@@ -134,6 +134,22 @@ impl Place for DiskPlace {
         let removed = self.own().and_then(|disk| disk.remove_file(Path::new(name)));
         if_there(removed).map(drop).map_err(|error| failed(&error))
     }
+
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        let entries = if_there(self.there().list(Path::new(directory))).map_err(|error| failed(&error))?;
+        let folders = entries.unwrap_or_default().into_iter().filter(|entry| entry.kind == Kind::Dir);
+        Ok(folders.filter_map(|entry| entry.name.into_string().ok()).collect())
+    }
+
+    fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        let directory = Path::new(directory);
+        let removed = self.own().and_then(|disk| {
+            if_there(disk.remove_tree(directory))?;
+            // A power cut must not bring it back after its name was given to another.
+            if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
+        });
+        removed.map(drop).map_err(|error| failed(&error))
+    }
 }
 
 fn failed(error: &io::Error) -> Error {

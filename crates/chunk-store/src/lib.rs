@@ -25,6 +25,7 @@ mod chain;
 mod checkpoint;
 mod disk_place;
 mod error;
+mod folder_place;
 mod history;
 mod inspection;
 mod manifest;

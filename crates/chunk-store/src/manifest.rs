@@ -12,7 +12,9 @@ pub(crate) const MANIFESTS: &str = "manifests";
 /// Large enough for a chunk with many small gaps, and small enough that a foreign object does not fill the
 /// memory.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
-const VERSION: u32 = 1;
+/// Version 2 has the same keys. Its chunks have a file with the shape of their table, and programs that do not know
+/// that must not touch them.
+const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
 const FILES_MAX: usize = 64;
 
 /// What one chunk contains. The fields are sorted by name, because the JSON is.
@@ -48,7 +50,7 @@ pub struct Manifest {
     pub replaces: Vec<String>,
     /// The number of this manifest in its dataset, from 1 on.
     pub sequence: u64,
-    /// The version of this format: 1.
+    /// The version of this format: 1, or 2 for a table that shapes itself.
     pub version: u32,
 }
 
@@ -145,8 +147,8 @@ impl Manifest {
 
     /// Returns what is wrong with the manifest, as far as it can be seen without others.
     fn flaw(&self) -> Option<String> {
-        if self.version != VERSION {
-            return Some(format!("version {} is not known; this program reads {VERSION}", self.version));
+        if !VERSIONS.contains(&self.version) {
+            return Some(format!("version {} is not known; this program reads 1 and 2", self.version));
         }
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
@@ -266,7 +268,7 @@ pub(crate) mod tests {
             previous: before.map(Manifest::digest),
             replaces: Vec::new(),
             sequence: before.map_or(1, |before| before.sequence + 1),
-            version: VERSION,
+            version: 1,
         };
         manifest.chunk = manifest.computed_id().unwrap().to_hex();
         manifest
@@ -304,7 +306,7 @@ pub(crate) mod tests {
         spaced.insert(1, b' ');
         assert!(Manifest::decode("m", &spaced).is_err());
         let changes: [fn(&mut Manifest); 10] = [
-            |m| m.version = 2,
+            |m| m.version = 3,
             |m| m.first_block = 6,
             |m| m.last_block = 4,
             |m| m.gaps = vec![[5, 5]],

@@ -111,4 +111,26 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// # Errors
     /// [`Error::Store`].
     fn remove(&self, name: &str) -> Result<(), Error>;
+
+    /// Lists the subdirectories of a directory, in order.
+    ///
+    /// # Errors
+    /// [`Error::Store`], also if this kind of storage cannot.
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        Err(Error::Store {
+            what: format!("list {directory}: this store lists no folders"),
+            is_transient: false,
+        })
+    }
+
+    /// Removes a directory with everything below it. It is no error if it does not exist.
+    ///
+    /// # Errors
+    /// [`Error::Store`], also if this kind of storage cannot.
+    fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        Err(Error::Store {
+            what: format!("remove {directory}: this store removes no folders"),
+            is_transient: false,
+        })
+    }
 }

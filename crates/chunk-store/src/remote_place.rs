@@ -217,6 +217,27 @@ impl Place for RemotePlace {
             Err(error) => Err(failed("remove", name, &error)),
         }
     }
+
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        let path = self.path(directory);
+        let listed = self.runtime.block_on(bounded(0, self.store.list_with_delimiter(Some(&path))));
+        let folders = listed.map_err(|error| failed("list", directory, &error))?.common_prefixes;
+        let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        let names = self.store.list(Some(&self.path(directory))).map_ok(|object| object.location);
+        let mut removed = self.store.delete_stream(Box::pin(names));
+        loop {
+            match self.runtime.block_on(bounded(0, removed.try_next())) {
+                Ok(None) => return Ok(()),
+                Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(failed("remove", directory, &error)),
+            }
+        }
+    }
 }
 
 /// Waits for the response to a request that transfers this many bytes, for a limited time.

@@ -12,6 +12,7 @@ use url::Url;
 
 use crate::disk_place::DiskPlace;
 use crate::error::Error;
+use crate::folder_place::FolderPlace;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, digest_of, manifest_name};
 use crate::place::{Copies, Created, Nowhere, Place};
 use crate::remote_place::RemotePlace;
@@ -143,6 +144,13 @@ impl Store {
         let parsed =
             Url::parse(url).map_err(|error| Error::plan("store", format!("{url:?} is no URL: {error}")))?;
         Ok(Store::of(url, Arc::new(RemotePlace::of(client, &parsed)?)))
+    }
+
+    /// Returns the store in a folder of this one, such as `a/b`. The two share their client.
+    #[must_use]
+    pub fn below(&self, folder: &str) -> Store {
+        let place = FolderPlace { whole: Arc::clone(&self.place), folder: folder.to_owned() };
+        Store::of(&format!("{}/{folder}", self.url), Arc::new(place))
     }
 
     /// Reads the files of chunks from copies where there are some.

@@ -4,6 +4,7 @@
 //! | Where | What |
 //! |---|---|
 //! | [`Plan`] | what to seal, where chunks end, and where to store them |
+//! | [`Shape`], [`Pin`] | the columns of a table that shapes itself, and a type that a person chose |
 //! | [`Proposal`] | a plan for a log, made from its records |
 //! | [`Sealer`] | the loop that seals, one [`Step`] at a time |
 //! | [`AsyncSealer`] | the same for async programs |
@@ -61,6 +62,7 @@ mod propose;
 mod read;
 mod rows;
 mod seal;
+mod shape;
 mod values;
 
 /// The types of other crates that occur in this one's signatures.
@@ -96,6 +98,7 @@ pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};
 pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, unplaced, why};
+pub use shape::{Kind, Pin, Shape, ShapedColumn};
 pub use values::column::{Column, ColumnKind, Decimal};
 pub use values::json_path::JsonPath;
 pub use values::time_text::{time_of_text, time_text};

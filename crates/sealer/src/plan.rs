@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use chunk_store::Error;
 
-use crate::values::column::Column;
+use crate::shape::Pin;
+use crate::values::column::{Column, ColumnKind};
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
 
@@ -146,8 +147,25 @@ pub struct Table {
 pub enum Columns {
     /// The unchanged record: `block_number`, `transid`, `type`, `appended_at`, `bytes`.
     Raw,
-    /// `block_number`, `transid`, and values from the JSON payload.
+    /// `block_number`, `transid`, and values from the JSON payload. A table that shapes itself has the one column `*`
+    /// here: see [`Columns::auto`].
     Typed(Vec<Column>),
+}
+
+impl Columns {
+    /// Returns the columns of a table that shapes itself: `columns = "auto"`. It must be the only table of its plan,
+    /// and take every record as a block of its own.
+    #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
+    pub fn auto(pins: &[Pin]) -> Columns {
+        let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
+        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.kind().to_string())).collect());
+        Columns::Typed(vec![Column { pins, ..all }])
+    }
+
+    fn written_pins(&self) -> Option<&[(String, String)]> {
+        let Columns::Typed(columns) = self else { return None };
+        columns.first()?.pins.as_deref()
+    }
 }
 
 impl Table {
@@ -179,12 +197,51 @@ impl Plan {
             .find(|table| table.type_no.is_none() && table.filter.is_empty() && table.columns == Columns::Raw)
     }
 
-    /// Whether the payloads of this type are parsed as JSON.
+    /// Returns the table that shapes itself, if the plan has one.
+    pub fn auto_table(&self) -> Option<&Table> {
+        self.tables.iter().find(|table| table.columns.written_pins().is_some())
+    }
+
+    /// Returns the types that the plan chooses for columns of the table that shapes itself.
+    pub fn pins(&self) -> Vec<Pin> {
+        let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
+        written.filter_map(|(path, kind)| Pin::new(path, kind).ok()).collect()
+    }
+
+    /// Returns whether every record can be had back from the chunks.
+    pub fn keeps_records(&self) -> bool {
+        self.raw_table().or(self.auto_table()).is_some()
+    }
+
+    /// Fails if a table that shapes itself could not have exactly one row for each record.
+    pub(crate) fn check_auto(&self) -> Result<(), Error> {
+        let Some(table) = self.auto_table() else { return Ok(()) };
+        let rules = [
+            ("table", self.tables.len() == 1, "is the only table of its plan"),
+            ("table.where", table.type_no.is_none() && table.filter.is_empty(), "takes every record"),
+            (
+                "numbering",
+                self.numbering == Numbering::OnePerBlock,
+                "counts records, and has no other blocks",
+            ),
+            ("parent", self.parent.is_none(), "has no linked blocks"),
+            ("layout", self.layout == Layout::Loghold, "has Loghold's layout"),
+        ];
+        let broken = rules.into_iter().find(|(_, holds, _)| !holds);
+        broken.map_or(Ok(()), |(key, _, rule)| {
+            Err(Error::plan(key, format!("a table with columns = \"auto\" {rule}")))
+        })
+    }
+
+    /// Whether the payloads of this type are parsed as JSON for the plan's own columns and filters.
     pub(crate) fn reads_json(&self, type_no: u32) -> bool {
+        let is_typed =
+            |table: &Table| table.columns != Columns::Raw && table.columns.written_pins().is_none();
         self.walks_json(type_no)
-            || self.tables.iter().any(|table| {
-                table.takes(type_no) && (table.columns != Columns::Raw || !table.filter.is_empty())
-            })
+            || self
+                .tables
+                .iter()
+                .any(|table| table.takes(type_no) && (is_typed(table) || !table.filter.is_empty()))
     }
 
     /// Whether the payloads of this type contain block numbers or links.

@@ -7,14 +7,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 
 use crate::files::parquet_file::stored_schema;
+use crate::files::shaped::{self, Shaped};
 use crate::plan::Plan;
 use crate::rows::tables::schemas;
+use crate::shape::{Shape, id_of};
 use crate::values::column::TypeSet;
 
 /// Returns the name of an object with columns. Each object has all columns of the previous one, in the same
@@ -75,6 +77,10 @@ pub(crate) struct FieldIds {
     /// The types that the store's tables use.
     pub(crate) types: TypeSet,
     pub(crate) tables: TableColumns,
+    /// For a table that shapes itself: its shape after the last sealed record. It is not among `tables`.
+    pub(crate) shaped: Option<Shaped>,
+    /// The id of the chunk that `shaped` was read from.
+    shaped_by: Option<String>,
 }
 
 impl FieldIds {
@@ -94,10 +100,45 @@ impl FieldIds {
         Ok(ids)
     }
 
+    /// Reads the shape of the chain's last records, unless it is known.
+    fn follow_shape(&mut self, chain: &ManifestChain) -> Result<(), Error> {
+        if let Some(last) = chain.last_live().filter(|last| Some(&last.chunk) != self.shaped_by.as_ref()) {
+            (self.shaped, self.shaped_by) = (Shaped::of(chain.store(), last)?, Some(last.chunk.clone()));
+        }
+        Ok(())
+    }
+
+    /// Takes the shape that the next records begin with: that of the store, or a new one with the plan's pins.
+    ///
+    /// # Errors
+    /// [`Error::Plan`] if only one of the two has a table that shapes itself; those of the store.
+    pub(crate) fn begin_shape(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
+        plan.check_auto()?;
+        self.follow_shape(chain)?;
+        let wanted = plan.auto_table().map(|table| &table.file);
+        if chain.last().is_none() {
+            let new = |file: &String| Shaped {
+                file: file.clone(),
+                generation: 1,
+                shape: Shape::new(&plan.pins()).into(),
+            };
+            self.shaped = wanted.map(new);
+        }
+        let what = match &self.shaped {
+            shaped if shaped.as_ref().map(|shaped| &shaped.file) == wanted => return Ok(()),
+            Some(shaped) => format!("the store has the one table {}, with columns = \"auto\"", shaped.file),
+            None => "the tables of the store have their columns from a plan, and \"auto\" needs a new store"
+                .to_owned(),
+        };
+        Err(Error::plan("table.columns", what))
+    }
+
     /// Checks that the newest chunks have no columns of an object that is missing. A substitute for it could
     /// give their numbers to other columns.
     fn expect_complete(&self, chain: &ManifestChain, chunks: usize) -> Result<(), Error> {
-        for chunk in chain.live().into_iter().rev().take(chunks) {
+        for chunk in
+            chain.live().into_iter().rev().take(chunks).filter(|chunk| chunk.version < shaped::VERSION)
+        {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
                     Ok(schema) => self.expect_known(chunk, file, &schema)?,
@@ -148,7 +189,10 @@ impl FieldIds {
 
     /// Reads what was written since, and completes the types of all columns.
     pub(crate) fn refreshed(mut self, chain: &ManifestChain) -> Result<FieldIds, Error> {
-        self.refresh(chain.store())?;
+        self.follow_shape(chain)?;
+        if self.shaped.is_none() {
+            self.refresh(chain.store())?;
+        }
         self.read_types(chain, |_, _| true)?;
         Ok(self)
     }
@@ -158,6 +202,7 @@ impl FieldIds {
     /// # Errors
     /// Those of [`FieldIds::add_columns`].
     pub(crate) fn foresee(&mut self, chain: &ManifestChain, plan: &Plan) -> Result<(), Error> {
+        self.begin_shape(chain, plan)?;
         let wanted = schemas(plan, self.types);
         if let Some(tables) = self.with(chain, &wanted)? {
             self.tables = tables;
@@ -305,6 +350,19 @@ fn field_id(number: u32) -> HashMap<String, String> {
 }
 
 impl TableColumn {
+    /// Returns the columns with field ids that are neither structs nor lists.
+    pub(crate) fn of_single(fields: &Fields) -> Vec<TableColumn> {
+        let column = |field: &Field| {
+            let (name, kind) = (field.name().clone(), type_name(field.data_type()));
+            Some(TableColumn { element: None, id: id_of(field)?, name, kind })
+        };
+        fields
+            .iter()
+            .filter(|field| !field.data_type().is_nested())
+            .filter_map(|field| column(field))
+            .collect()
+    }
+
     /// Checks that a plan uses this column with the same name and type.
     fn check_same(&self, table: &str, name: &str, kind: &str) -> Result<(), Error> {
         let key = |part| format!("table.columns.{part} of {name} in {table}");
@@ -355,7 +413,7 @@ fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
 }
 
 /// Returns a type as the store names it: by the values in a file, and not by the unit in which they came.
-fn type_name(of: &DataType) -> String {
+pub(crate) fn type_name(of: &DataType) -> String {
     match of {
         DataType::Boolean => "bool".to_owned(),
         DataType::Int64 => "i64".to_owned(),

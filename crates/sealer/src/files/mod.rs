@@ -3,3 +3,4 @@
 pub(crate) mod field_ids;
 pub(crate) mod parquet_file;
 pub(crate) mod scratch;
+pub(crate) mod shaped;

@@ -12,6 +12,7 @@ use arrow_select::concat::concat_batches;
 use bytes::Bytes;
 use chunk_store::{Error, Manifest, Store};
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowWriter, parquet_to_arrow_schema};
 use parquet::basic::{ColumnOrder, Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
@@ -24,6 +25,7 @@ use parquet::file::properties::{
 use parquet::schema::types::ColumnPath;
 
 use crate::plan::TRANSID;
+use crate::shape::RECORD;
 
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.
 const ROW_GROUP_ROWS: usize = 64 << 10;
@@ -49,6 +51,8 @@ const STATISTICS_BYTES: usize = 32;
 const PORTION_ROWS: usize = 8 << 10;
 /// It also ends with the row that brings its texts and payloads to this size. Other values are small.
 const PORTION_BYTES: usize = 8 << 20;
+/// With fewer rows than this, it hardly matters which columns have dictionaries.
+const EXAMINED_ROWS: usize = 1 << 10;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
@@ -56,7 +60,8 @@ const END_BYTES: u64 = 16 << 10;
 pub(crate) struct Encoder {
     name: String,
     schema: SchemaRef,
-    portions: Portions,
+    /// `None` for a table that shapes itself, whose rows come in portions.
+    portions: Option<Portions>,
     /// `None` until the first portion, which decides how the columns are written.
     writer: Option<ArrowWriter<Vec<u8>>>,
     rows: u64,
@@ -64,14 +69,22 @@ pub(crate) struct Encoder {
 
 impl Encoder {
     pub(crate) fn new(name: &str, schema: SchemaRef) -> Encoder {
-        let portions = Portions::new(SchemaRef::clone(&schema));
-        Encoder { name: name.to_owned(), schema, portions, writer: None, rows: 0 }
+        Encoder {
+            portions: Some(Portions::new(SchemaRef::clone(&schema))),
+            ..Encoder::of_shape(name, schema)
+        }
+    }
+
+    /// Returns the encoder for a table that shapes itself. Its bytes also depend on how many rows are added at a time.
+    pub(crate) fn of_shape(name: &str, schema: SchemaRef) -> Encoder {
+        Encoder { name: name.to_owned(), schema, portions: None, writer: None, rows: 0 }
     }
 
     /// Adds rows, which must be sorted by block.
     pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<(), Error> {
         self.rows += batch.num_rows() as u64;
-        let portions = self.portions.add(batch).map_err(ParquetError::from);
+        let portions = self.portions.as_mut().map_or_else(|| Ok(vec![batch.clone()]), |own| own.add(batch));
+        let portions = portions.map_err(ParquetError::from);
         let written = portions
             .and_then(|portions| portions.iter().try_for_each(|portion| self.write(portion).map(drop)));
         written.map_err(|error| unwritten(&self.name, &error))
@@ -84,7 +97,8 @@ impl Encoder {
     }
 
     fn finished(&mut self) -> Result<Vec<u8>, ParquetError> {
-        let rest = self.portions.take()?;
+        let none = || Ok(RecordBatch::new_empty(SchemaRef::clone(&self.schema)));
+        let rest = self.portions.as_mut().map_or_else(none, Portions::take)?;
         let writer = self.write(&rest)?;
         let metadata = writer.finish()?;
         let mut bytes = mem::take(writer.inner_mut());
@@ -96,6 +110,12 @@ impl Encoder {
     fn write(&mut self, portion: &RecordBatch) -> Result<&mut ArrowWriter<Vec<u8>>, ParquetError> {
         let writer = match &mut self.writer {
             Some(writer) => writer,
+            none if self.portions.is_none() => {
+                // Parquet's own schema says it all, and Arrow's copy would double a wide footer.
+                let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
+                let options = options.with_properties(properties_of_shape(portion)?);
+                none.insert(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(&self.schema), options)?)
+            }
             none => {
                 let properties = Some(properties(portion)?);
                 none.insert(ArrowWriter::try_new(Vec::new(), Arc::clone(&self.schema), properties)?)
@@ -245,8 +265,9 @@ pub(crate) fn unread(name: &str, error: impl fmt::Display) -> Error {
     Error::damaged(name, format!("no Parquet of ours: {error}"))
 }
 
-fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
-    let mut properties = WriterProperties::builder()
+/// Returns what all files have in common. They are sorted by their first column.
+fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
+    Ok(WriterProperties::builder()
         .set_writer_version(WriterVersion::PARQUET_1_0)
         .set_created_by(CREATED_BY.to_owned())
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
@@ -264,7 +285,24 @@ fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
             column_idx: 0,
             descending: false,
             nulls_first: false,
-        }]));
+        }])))
+}
+
+/// A table that shapes itself may have a thousand columns, so only a first portion of some size is examined.
+fn properties_of_shape(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
+    let mut properties = common_properties()?
+        .set_column_dictionary_enabled(RECORD.into(), false)
+        .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
+    if first.num_rows() >= EXAMINED_ROWS {
+        for column in columns_that_differ(&first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS)))? {
+            properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);
+        }
+    }
+    Ok(properties.build())
+}
+
+fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
+    let mut properties = common_properties()?;
     let (texts, numbers): (Vec<_>, Vec<_>) = columns_that_differ(first)?.into_iter().partition(is_text);
     for column in numbers {
         properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);

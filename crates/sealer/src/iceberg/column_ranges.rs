@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use chunk_store::{Error, Manifest, Store};
+use parquet::arrow::parquet_to_arrow_schema;
 use parquet::basic::Type;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
@@ -89,10 +90,17 @@ impl Dataset {
         let chunks = places.iter().filter_map(|place| self.chunks.get(*place));
         let read = chunks.map(|chunk| {
             let footer = footer(store, chunk, &file)?;
-            Ok((chunk.path.clone(), column_ranges(&footer, columns)))
+            let own = self.shaped.as_ref().map(|_| numbered_columns(&footer));
+            Ok((chunk.path.clone(), column_ranges(&footer, own.as_deref().unwrap_or(columns))))
         });
         read.collect::<Result<_, Error>>().map(ReadFooters)
     }
+}
+
+/// Returns the columns at the top of a file by its own names, because a name can move to another field id.
+fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
+    let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
+    schema.map_or_else(|_| Vec::new(), |schema| TableColumn::of_single(schema.fields()))
 }
 
 /// Returns the ranges of all columns whose values can be compared.

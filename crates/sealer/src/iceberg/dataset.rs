@@ -1,20 +1,26 @@
 //! `Dataset`: the tables of a dataset at one moment. `SealedTables`: those of a store without its log.
 
+use std::borrow::Cow;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
 
-use crate::files::field_ids::{FieldIds, TableColumns};
+use crate::files::field_ids::{FieldIds, TableColumn, TableColumns};
 use crate::files::scratch::Blob;
+use crate::files::shaped::{Shaped, shown_chunks};
 use crate::plan::REJECTED;
+use crate::shape::Shape;
 
 /// The tables of a dataset at one moment: their files and columns. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Dataset {
     pub(crate) name: Option<Arc<str>>,
     pub(crate) tables: Arc<TableColumns>,
+    /// The table that shapes itself, after the last of its records. Then there is no other.
+    pub(crate) shaped: Option<Shaped>,
     /// Ordered by their blocks.
     pub(crate) chunks: Arc<Vec<Manifest>>,
     /// The unsealed records in order, as if they were chunks.
@@ -24,6 +30,10 @@ pub struct Dataset {
     /// A time at which the tables had exactly these rows.
     pub(crate) seen_at: Option<SystemTime>,
 }
+
+// Nothing in it ever changes. Only the disk below the files of unsealed records keeps the compiler from seeing that.
+impl UnwindSafe for Dataset {}
+impl RefUnwindSafe for Dataset {}
 
 /// The files of some unsealed records, and the manifest that a chunk of them would have.
 #[derive(Debug)]
@@ -45,7 +55,30 @@ impl Dataset {
 
     /// Returns the names of its tables, with `_rejected` for the records that fit no other.
     pub fn all_tables(&self) -> impl Iterator<Item = &str> {
-        self.tables.keys().filter_map(|file| file.strip_suffix(".parquet"))
+        self.files().filter_map(|file| file.strip_suffix(".parquet"))
+    }
+
+    /// Returns the shape after its last record, if its table shapes itself.
+    pub fn shape(&self) -> Option<&Shape> {
+        self.shaped.as_ref().map(|shaped| &*shaped.shape)
+    }
+
+    /// Returns the size of the files of its chunks.
+    pub fn sealed_bytes(&self) -> u64 {
+        self.chunks.iter().map(Manifest::bytes).sum()
+    }
+
+    /// Returns the name of each table's file.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
+        self.tables.keys().chain(self.shaped.iter().map(|shaped| &shaped.file)).map(String::as_str)
+    }
+
+    /// Returns the columns at the top of a table.
+    pub(crate) fn columns(&self, file: &str) -> Option<Cow<'_, [TableColumn]>> {
+        let Some(shaped) = self.shaped.as_ref().filter(|shaped| shaped.file == file) else {
+            return self.tables.get(file).map(Cow::from);
+        };
+        Some(TableColumn::of_single(&shaped.shape.table_fields()).into())
     }
 
     /// Returns the sealed chunks in order.
@@ -130,7 +163,8 @@ impl SealedTables {
             self.known = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
-                chunks: Arc::new(chain.live().into_iter().cloned().collect()),
+                shaped: field_ids.shaped.clone(),
+                chunks: Arc::new(shown_chunks(chain).into_iter().cloned().collect()),
                 sequence: chain.next_sequence(),
                 ..Dataset::default()
             };

@@ -1,13 +1,17 @@
 //! Writes Iceberg's manifests, which list the files of a table, and the list of these manifests.
 
+use std::collections::HashSet;
+
 use blake3::Hasher;
 use bytes::Bytes;
 use chunk_store::{FileEntry, Manifest};
 
 use crate::files::field_ids::TableColumn;
+use crate::files::shaped::generation;
 use crate::iceberg::avro::Rows;
 use crate::iceberg::column_ranges::{ColumnRange, Footers};
 use crate::iceberg::schema::Schema;
+use crate::shape::RECORD;
 
 /// A manifest. It names no snapshot, so all snapshots with these files share its bytes.
 #[derive(Clone, Debug)]
@@ -96,12 +100,17 @@ impl Description<'_> {
     /// records are returned, from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
         if let Some(ranges) = self.footers.of(chunk).filter(|ranges| !ranges.is_empty()) {
-            return ranges.to_vec();
+            // A file has ranges of twins, and of the longs that were widened since.
+            let shown: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
+            return ranges.iter().filter(|range| shown.contains(&range.column)).cloned().collect();
         }
+        let records = (chunk.first_transid, chunk.last_transid);
         let ranges = self.columns.iter().filter_map(|column| {
             let (least, greatest) = match column.name.as_str() {
+                // Any other name is the user's there.
+                name if generation(chunk).is_some() => (name == RECORD).then_some(records)?,
                 "block_number" => (chunk.first_block, chunk.last_block),
-                "transid" => (chunk.first_transid, chunk.last_transid),
+                "transid" => records,
                 _ => return None,
             };
             let [least, greatest] = [least, greatest].map(|value| value.to_le_bytes().into());

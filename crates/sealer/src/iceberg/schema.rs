@@ -1,8 +1,10 @@
 //! The columns of a table in the form of Iceberg.
 
+use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
 
-use crate::files::field_ids::TableColumn;
+use crate::files::field_ids::{TableColumn, type_name};
+use crate::shape::{Shape, id_of};
 
 /// The columns of a table, as its metadata has them.
 #[derive(Debug)]
@@ -12,7 +14,7 @@ pub(crate) struct Schema {
     pub(crate) last_column: u32,
     pub(crate) json: Value,
     /// The numbers of the columns by their names, for files of the first releases, which contain no numbers.
-    pub(crate) names: String,
+    pub(crate) names: Option<String>,
 }
 
 impl Schema {
@@ -24,7 +26,29 @@ impl Schema {
         });
         let json = json!({"type": "struct", "schema-id": last_column, "fields": fields.collect::<Vec<_>>()});
         let names = columns.iter().map(|column| json!({"field-id": column.id, "names": [column.name]}));
-        Schema { id: last_column, last_column, json, names: names.collect::<Value>().to_string() }
+        Schema { id: last_column, last_column, json, names: Some(names.collect::<Value>().to_string()) }
+    }
+
+    pub(crate) fn of_shape(shape: &Shape) -> Schema {
+        let json =
+            json!({"type": "struct", "schema-id": shape.version(), "fields": fields(&shape.table_fields())});
+        Schema { id: shape.version(), last_column: shape.last_field_id(), json, names: None }
+    }
+}
+
+fn fields(all: &Fields) -> Value {
+    let one = |field: &Field| json!({"id": id_of(field), "name": field.name(), "required": !field.is_nullable(), "type": type_of(field)});
+    all.iter().map(|field| one(field)).collect()
+}
+
+fn type_of(field: &Field) -> Value {
+    match field.data_type() {
+        DataType::Struct(all) => json!({"type": "struct", "fields": fields(all)}),
+        DataType::List(items) => {
+            json!({"type": "list", "element-id": id_of(items), "element": type_of(items), "element-required": false})
+        }
+        DataType::Timestamp(_, None) => "timestamp".into(),
+        single => kind(&type_name(single), None),
     }
 }
 

@@ -72,7 +72,7 @@ pub struct IcebergManifests {
 #[derive(Debug, PartialEq)]
 struct Basis {
     chunks: Arc<Vec<Manifest>>,
-    columns: Vec<TableColumn>,
+    schema: Value,
     location: String,
     /// The version of the footers.
     footers: u64,
@@ -98,8 +98,8 @@ impl Dataset {
         manifests: &mut IcebergManifests,
     ) -> Option<IcebergTable> {
         let file = format!("{table}.parquet");
-        let columns = self.tables.get(&file)?;
-        let schema = Schema::of(columns);
+        let columns = &*self.columns(&file)?;
+        let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
         let made = manifests.of(self, &file, location, (columns, &schema));
         // It grows with each record and with each manifest of the store.
         let sequence = self.sequence + self.manifests().next_back().map_or(0, |last| last.last_transid);
@@ -149,7 +149,7 @@ impl IcebergManifests {
         let description = Description { file, location, columns, schema, footers: &self.footers };
         let now = Basis {
             chunks: Arc::clone(&dataset.chunks),
-            columns: columns.to_vec(),
+            schema: schema.json.clone(),
             location: location.to_owned(),
             footers: self.footers.version,
         };
@@ -193,7 +193,7 @@ fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapsho
         "last-partition-id": 999,
         "default-sort-order-id": 0,
         "sort-orders": [{"order-id": 0, "fields": []}],
-        "properties": {"schema.name-mapping.default": schema.names},
+        "properties": schema.names.as_ref().map_or(json!({}), |names| json!({"schema.name-mapping.default": names})),
         "current-snapshot-id": snapshot.id,
         "snapshots": [
             {

@@ -4,6 +4,7 @@ use chunk_store::{Error, Manifest, Problem, Problems, Store, inspect};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::stored_schema;
+use crate::files::shaped::{Shaped, generation};
 
 /// How much of each file is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,12 +46,17 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
     }
     let (mut done, bytes) = (0, found.chunks.iter().map(Manifest::bytes).sum());
     for chunk in &found.chunks {
-        for file in chunk.files.keys() {
+        problems.note(Shaped::of(store, chunk))?;
+        for file in
+            chunk.files.keys().filter(|file| generation(chunk).is_none() || file.ends_with(".parquet"))
+        {
             if depth == Depth::Digests {
                 problems.note(store.read_file(chunk, file))?;
             }
             let schema = problems.note(stored_schema(store, chunk, file))?;
-            if let Some((schema, field_ids)) = schema.zip(field_ids.as_ref()) {
+            if let Some((schema, field_ids)) =
+                schema.zip(field_ids.as_ref().filter(|_| generation(chunk).is_none()))
+            {
                 problems.note(field_ids.expect_known(chunk, file, &schema))?;
             }
         }

@@ -9,14 +9,14 @@ use arrow_schema::{ArrowError, Field, Schema, SchemaRef};
 use chunk_store::{Error, FileEntry, Manifest, ManifestChain, Origin, Store};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::parquet_file;
+use crate::files::parquet_file::{self, Encoder};
+use crate::files::shaped::{Shaped, generation};
 use crate::plan::Plan;
 use crate::rows::tables::Filled;
+use crate::seal::replacing::{is_still_live, replace};
 use crate::seal::resume_point::expect_dataset;
-use crate::seal::sealing::{Encoding, Files, assert_has_all_records, reserve_directory, set_id_and_path};
-
-/// How often another writer may publish first before the compaction gives up.
-const RACES_MAX: usize = 64;
+use crate::seal::sealing::{Encoding, Files, assert_has_all_records, set_id_and_path, with_shape};
+use crate::shape::conform;
 
 /// The limits of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,11 @@ pub fn compact_each(
         for (run, columns) in by_types(store, &field_ids, run)? {
             let Some((first, last)) = run.first().zip(run.last()) else { continue };
             if run.len() >= compaction.chunks_min.max(2) {
-                report(match replace(plan, &mut chain, &run, &columns)? {
+                let merged = match generation(first) {
+                    Some(_) => merge_shaped(plan, &mut chain, &run)?,
+                    None => merge(plan, &mut chain, &run, &columns)?,
+                };
+                report(match merged {
                     Some(manifest) => Compacted::Merged(Box::new(manifest)),
                     None => Compacted::Overtaken(first.first_block..=last.last_block),
                 });
@@ -92,6 +96,7 @@ fn runs(live: &[&Manifest], compaction: Compaction) -> Vec<Vec<Manifest>> {
         let fits = |run: &&mut Vec<Manifest>| {
             let is_like = |before: &Manifest| {
                 before.raw_file().map(|(name, _)| name) == chunk.raw_file().map(|(name, _)| name)
+                    && generation(before) == generation(chunk)
                     && have_kinds_in_common(before, chunk)
             };
             run.last().is_some_and(is_like) && bytes.saturating_add(chunk.bytes()) <= compaction.bytes_max
@@ -116,14 +121,13 @@ fn have_kinds_in_common(one: &Manifest, other: &Manifest) -> bool {
 }
 
 /// Merges a run of chunks into one, and publishes it. `None` if another compaction was first.
-fn replace(
+fn merge(
     plan: &Plan,
     chain: &mut ManifestChain,
     run: &[Manifest],
     columns: &Columns,
 ) -> Result<Option<Manifest>, Error> {
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
-    let store = chain.store().clone();
     if !is_still_live(chain, run)? {
         return Ok(None);
     }
@@ -133,40 +137,34 @@ fn replace(
         first_block: first.first_block,
         first_transid: first.first_transid,
         gaps: gaps(run),
-        replaces: run.iter().map(|chunk| chunk.chunk.clone()).collect(),
         ..last.clone()
     };
     // In SQD's layout the new chunk gets the top directory of the first one.
     let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first.first_block);
     set_id_and_path(plan, &mut manifest, top)?;
     assert_has_all_rows(&manifest, run);
-    if !is_still_live(chain, run)? {
-        return Ok(None);
-    }
-    reserve_directory(&store, plan, &mut manifest)?;
-    for (name, bytes) in files {
-        store.place().put(&manifest.object_name(&name), bytes)?;
-    }
-    store.verify(&manifest)?;
-    for _ in 0..RACES_MAX {
-        if !is_still_live(chain, run)? {
-            return Ok(None);
-        }
-        manifest.sequence = chain.next_sequence();
-        manifest.previous = chain.last().map(Manifest::digest);
-        if chain.publish(&manifest)? {
-            return Ok(Some(manifest));
-        }
-    }
-    let blocks = format!("{}..={}", first.first_block, last.last_block);
-    let what = format!("merging blocks {blocks} was given up: other writers were first {RACES_MAX} times");
-    Err(Error::Store { what, is_transient: true })
+    replace(plan, chain, run, (manifest, files))
 }
 
-/// Reads the chain to its end, and returns true if no other compaction has replaced one of these chunks.
-fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Result<bool, Error> {
-    chain.refresh()?;
-    Ok(run.iter().all(|chunk| chain.is_live(chunk)))
+/// Merges chunks of a table that shapes itself. Their columns are matched by field id, and twins stay.
+fn merge_shaped(plan: &Plan, chain: &mut ManifestChain, run: &[Manifest]) -> Result<Option<Manifest>, Error> {
+    let (Some(first), Some(last), true) = (run.first(), run.last(), is_still_live(chain, run)?) else {
+        return Ok(None);
+    };
+    let Some(shaped) = Shaped::of(chain.store(), last)? else { return Ok(None) };
+    let (file, schema) = (&shaped.file, shaped.shape.file_schema());
+    let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema));
+    for chunk in run {
+        for rows in parquet_file::reader(file, chain.store().read_file(chunk, file)?)? {
+            let rows = rows.and_then(|rows| conform(&rows, &schema));
+            encoder.add(&rows.map_err(|error| parquet_file::unread(&chunk.object_name(file), error))?)?;
+        }
+    }
+    let mut manifest =
+        Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
+    let files = with_shape(&mut manifest, encoder.finish()?, &shaped);
+    set_id_and_path(plan, &mut manifest, 0)?;
+    replace(plan, chain, run, (manifest, files))
 }
 
 /// Checks that each file of a merged chunk has as many rows as the files that it replaces.
@@ -214,6 +212,10 @@ fn by_types(
     field_ids: &FieldIds,
     run: Vec<Manifest>,
 ) -> Result<Vec<(Vec<Manifest>, Columns)>, Error> {
+    // Within a generation, a field id keeps its type.
+    if run.first().and_then(generation).is_some() {
+        return Ok(vec![(run, Columns::new())]);
+    }
     let mut parts: Vec<(Vec<Manifest>, Columns)> = Vec::new();
     for chunk in run {
         let mut own = Columns::new();

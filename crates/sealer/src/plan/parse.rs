@@ -12,6 +12,7 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use strsim::levenshtein;
 
 use super::{Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Plan, RESERVED, Retain, Table};
+use crate::shape::Pin;
 use crate::values::column::{Column, Encoding, Type};
 use crate::values::json_path::JsonPath;
 
@@ -36,8 +37,8 @@ struct WrittenPlan {
     cut: WrittenCut,
     #[serde(default)]
     first_block: u64,
-    numbering: TextOr<WrittenNumbering>,
-    finality: TextOr<WrittenLag>,
+    numbering: Option<TextOr<WrittenNumbering>>,
+    finality: Option<TextOr<WrittenLag>>,
     late: Option<String>,
     zone: Option<String>,
     parent: Option<WrittenParent>,
@@ -89,6 +90,7 @@ struct WrittenTable {
     r#where: Option<toml::Table>,
     file: String,
     columns: TextOr<Vec<WrittenColumn>>,
+    pins: Option<toml::Table>,
 }
 
 #[derive(serde::Deserialize)]
@@ -156,21 +158,49 @@ impl WrittenPlan {
             return Err(Error::plan("consumer", "a name is 1 to 64 of A-Z a-z 0-9 . _ -"));
         }
         let zone = self.zone.as_deref().map(zone).transpose()?;
-        Ok(Plan {
+        // A table that shapes itself has no blocks to speak of.
+        let is_auto = self.table.iter().any(WrittenTable::is_auto);
+        let missing = |key| Error::plan("text", format!("missing field `{key}`"));
+        let counted = is_auto.then_some(Ok(Numbering::OnePerBlock));
+        let at_once = is_auto.then_some(Ok(Finality::Lag(0)));
+        let plan = Plan {
             dataset: self.dataset,
             store: self.store,
             cut: self.cut.check()?,
             first_block: self.first_block,
-            numbering: numbering(self.numbering)?,
-            finality: finality(self.finality)?,
+            numbering: self.numbering.map(numbering).or(counted).ok_or_else(|| missing("numbering"))??,
+            finality: self.finality.map(finality).or(at_once).ok_or_else(|| missing("finality"))??,
             late,
             parent: self.parent.as_ref().map(parent).transpose()?,
             layout,
             retain,
             consumer,
             tables: tables(self.table, layout, zone)?,
-        })
+        };
+        plan.check_auto().map(|()| plan)
     }
+}
+
+impl WrittenTable {
+    fn is_auto(&self) -> bool {
+        matches!(&self.columns, TextOr::Text(name) if name == "auto")
+    }
+}
+
+/// Reads `{ price = "double", user.id = "text", "items[].price" = "double" }`. TOML makes a table of each dot.
+fn pins(above: &str, written: toml::Table) -> Result<Vec<Pin>, Error> {
+    let mut found = Vec::new();
+    for (name, value) in written {
+        let path = format!("{above}{name}");
+        match value {
+            toml::Value::Table(below) => found.extend(pins(&format!("{path}."), below)?),
+            value => {
+                let pin = Pin::new(&path, value.as_str().unwrap_or_default());
+                found.push(pin.map_err(|reason| Error::plan("table.pins", reason))?);
+            }
+        }
+    }
+    Ok(found)
 }
 
 impl WrittenCut {
@@ -248,8 +278,14 @@ fn tables(
         if !files.insert(table.file.to_ascii_lowercase()) {
             return Err(Error::plan("table.file", format!("{} is there twice", table.file)));
         }
+        let columns = match (table.is_auto(), table.pins) {
+            (true, written) => Columns::auto(&pins("", written.unwrap_or_default())?),
+            (false, None) => columns(table.columns, &table.file, zone)?,
+            (false, Some(_)) => {
+                return Err(Error::plan("table.pins", "only a table with columns = \"auto\" has them"));
+            }
+        };
         let filter = Filter { conditions: conditions("", table.r#where.unwrap_or_default())? };
-        let columns = columns(table.columns, &table.file, zone)?;
         tables.push(Table { type_no: table.r#type, filter, file: table.file, columns });
     }
     if layout == Layout::Sqd && !files.contains("blocks.parquet") {
@@ -303,7 +339,9 @@ fn columns(
 ) -> Result<Columns, Error> {
     let written = match written {
         TextOr::Text(name) if name == "raw" => return Ok(Columns::Raw),
-        TextOr::Text(name) => return Err(one_of("table.columns", &name, "\"raw\", a list of columns")),
+        TextOr::Text(name) => {
+            return Err(one_of("table.columns", &name, "\"auto\", \"raw\", a list of columns"));
+        }
         TextOr::Other(columns) => columns,
     };
     let mut names = BTreeSet::from(RESERVED.map(str::to_owned));

@@ -74,6 +74,7 @@ impl Head {
         let is_alike = |old: &Head| {
             let old = &old.ground;
             (old.resume.shift(), &old.field_ids.tables) == (ground.resume.shift(), &ground.field_ids.tables)
+                && (old.resume != ground.resume || old.field_ids.shaped == ground.field_ids.shaped)
         };
         if let Some(old) = before.filter(is_alike) {
             if old.ground.resume == ground.resume {
@@ -167,7 +168,9 @@ impl Ground {
         let top = self.top.unwrap_or(manifest.first_block);
         set_id_and_path(&self.plan, &mut manifest, top)?;
         manifest.path += "-head";
-        let files = files.into_iter().map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
+        // The walk has the shape, and no engine reads it.
+        let files = files.into_iter().filter(|(name, _)| name.ends_with(".parquet"));
+        let files = files.map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
         let files = files.collect::<std::io::Result<_>>().map_err(|error| unkept(&error))?;
         let files = Arc::new(PartFiles { manifest, files });
         Ok(Part { files, first, last, bytes, walk_before, walk, misfits: trial.misfits })

@@ -123,7 +123,7 @@ impl LiveStore {
         let (dataset, mut files) = self.look().await?;
         // An engine that walks the folders may come to a part after a newer snapshot has replaced it.
         if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
-            let locations = dataset.tables.keys().map(|file| prefix.clone().join(file.as_str()));
+            let locations = dataset.files().map(|file| prefix.clone().join(file));
             files = locations.filter_map(|file| self.objects.meta(&self.url_of(&file), &file)).collect();
         }
         files.retain(|file| file.location.prefix_matches(&prefix));

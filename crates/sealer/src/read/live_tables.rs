@@ -198,6 +198,7 @@ impl LiveTables {
         field_ids.foresee(&tables.chain, &self.plan)?;
         (sealed.tables, sealed.name) =
             (Arc::new(field_ids.tables.clone()), Some(self.plan.dataset.as_str().into()));
+        sealed.shaped.clone_from(&field_ids.shaped);
         let witness = resume.and_then(|resume| log.read(resume.in_log.previous()?).ok()?);
         let witness =
             witness.map(|last| (log.place(last.id), record_digest(last.id, last.type_no, &last.bytes)));
@@ -303,7 +304,13 @@ impl Joined {
 
     fn dataset(&self, clock: &Clock) -> Dataset {
         let head = self.head.iter().flat_map(|head| &head.parts).map(|part| Arc::clone(&part.files));
-        Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() }
+        let mut dataset =
+            Dataset { head: head.collect(), seen_at: Some(clock.wall()), ..self.sealed.clone() };
+        let newest = self.head.as_ref().and_then(|head| head.parts.last()?.walk.shape.clone());
+        if let Some((shaped, newest)) = dataset.shaped.as_mut().zip(newest) {
+            shaped.shape = newest;
+        }
+        dataset
     }
 }
 

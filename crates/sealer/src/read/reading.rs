@@ -23,7 +23,8 @@ use crate::values::json_path::Keys;
 /// One line of a dataset.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Line {
-    /// A record as it was appended, if the dataset keeps whole records.
+    /// A record as it was appended, if the dataset keeps whole records. From a table that shapes itself it has the
+    /// same values, but may have its keys in another order.
     Record {
         /// Its block.
         block: u64,
@@ -370,7 +371,7 @@ fn rows_of(
     let document = document(plan, &Keys::All, record.type_no.0, &record.bytes);
     // Only the sealer checks links. A reader returns what the log contains.
     let placed = walk.step_unlinked(plan, record.id, &document)?;
-    if plan.raw_table().is_some() {
+    if plan.keeps_records() {
         return Ok(vec![Line::Record { block: placed.block, record: Record { id, ..record } }]);
     }
     let mut tables = Tables::new(plan, types, &Keys::All);

@@ -16,6 +16,7 @@ use rtrans::{Record, TransId, TypeNo};
 use serde_json::{Map, Value};
 
 use crate::files::parquet_file::{self, unread};
+use crate::files::shaped::Shaped;
 use crate::plan::{BLOCK_NUMBER, TRANSID};
 use crate::read::reading::Line;
 use crate::rows::tables::Filled;
@@ -25,6 +26,8 @@ use crate::values::time_text::rfc3339;
 /// The rows of one chunk.
 pub(crate) struct ChunkRows {
     files: Vec<FileRows>,
+    /// The records of a table that shapes itself.
+    rebuilt: Option<Box<dyn Iterator<Item = Result<Line, Error>> + Send>>,
 }
 
 /// The rows of one table.
@@ -40,6 +43,20 @@ impl ChunkRows {
     /// Opens the files of a chunk: only the one with the unchanged records if there is one, or else all of
     /// them.
     pub(crate) fn open(store: &Store, manifest: &Manifest) -> Result<ChunkRows, Error> {
+        if let Some(shaped) = Shaped::of(store, manifest)? {
+            let (first_block, first_id) = (manifest.first_block, manifest.first_transid);
+            let line = move |record: Record| {
+                Ok(Line::Record {
+                    block: first_block.saturating_add(record.id.get().saturating_sub(first_id)),
+                    record,
+                })
+            };
+            let lines = shaped.records(store.read_file(manifest, &shaped.file)?)?.flat_map(move |records| {
+                records
+                    .map_or_else(|error| vec![Err(error)], |records| records.into_iter().map(line).collect())
+            });
+            return Ok(ChunkRows { files: Vec::new(), rebuilt: Some(Box::new(lines)) });
+        }
         let names: Vec<&str> = match manifest.raw_file() {
             Some((name, _)) => vec![name],
             None => manifest.files.keys().map(String::as_str).collect(),
@@ -50,17 +67,20 @@ impl ChunkRows {
             let kind = manifest.files.get(name).map_or(FileKind::Table, |file| file.kind);
             files.push(FileRows::new(name.to_owned(), kind, batches));
         }
-        Ok(ChunkRows { files })
+        Ok(ChunkRows { files, rebuilt: None })
     }
 
     /// Returns the rows of tables that were just filled.
     pub(crate) fn of(tables: Vec<Filled>) -> ChunkRows {
         let file = |Filled { file, kind, batch }| FileRows::new(file, kind, iter::once(Ok(batch)));
-        ChunkRows { files: tables.into_iter().map(file).collect() }
+        ChunkRows { files: tables.into_iter().map(file).collect(), rebuilt: None }
     }
 
     /// Returns the next row: that of the earliest record in any of the files.
     pub(crate) fn next(&mut self) -> Result<Option<Line>, Error> {
+        if let Some(rebuilt) = &mut self.rebuilt {
+            return rebuilt.next().transpose();
+        }
         let mut earliest: Option<(u64, &mut FileRows)> = None;
         for file in &mut self.files {
             if let Some(transid) = file.transid()?

@@ -1,6 +1,5 @@
 //! Turns records into the rows of tables.
 
-pub(crate) mod cells;
 pub(crate) mod tables;
 pub(crate) mod trial;
 pub(crate) mod walk;

@@ -11,9 +11,9 @@ use chunk_store::{Error, FileKind};
 use rtrans::RecordRef;
 
 use crate::plan::{BLOCK_NUMBER, Columns, Plan, REJECTED, TRANSID, Table};
-use crate::rows::cells::Cells;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::{Document, Placed};
+use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
 use crate::values::json_path::Keys;
 use crate::values::value::Cell;
@@ -143,8 +143,12 @@ impl Table {
     }
 }
 
-/// Returns the columns of each table, also of the one for rejected records.
+/// Returns the columns of each table, also of the one for rejected records. A plan does not know those of a table
+/// that shapes itself.
 pub(crate) fn schemas(plan: &Plan, types: TypeSet) -> Vec<(String, SchemaRef)> {
+    if plan.auto_table().is_some() {
+        return Vec::new();
+    }
     let mut tables = Tables::new(plan, types, &Keys::All);
     tables.all().map(|filling| (filling.file.to_owned(), SchemaRef::clone(&filling.schema))).collect()
 }

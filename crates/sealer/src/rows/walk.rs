@@ -1,9 +1,12 @@
 //! `Walk`: goes through records in order, finds the block of each, and checks the links between blocks.
 
+use std::sync::Arc;
+
 use chunk_store::Halt;
 use rtrans::TransId;
 
 use crate::plan::{Late, Numbering, Parent, Plan, Table};
+use crate::shape::Shape;
 use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys};
 use crate::values::value::{shown, whole};
@@ -34,6 +37,8 @@ pub(crate) struct Walk {
     pub(crate) halt: Option<Halt>,
     /// For a lenient walk: no later record has a block, because the links or the numbers are broken.
     is_broken: bool,
+    /// For a table that shapes itself: its shape, once records have been added to that of the last chunk.
+    pub(crate) shape: Option<Arc<Shape>>,
 }
 
 /// The block of a record.
@@ -96,6 +101,7 @@ impl Walk {
             is_lenient: false,
             halt: None,
             is_broken: false,
+            shape: None,
         }
     }
 

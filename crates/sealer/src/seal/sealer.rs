@@ -10,6 +10,7 @@ use crate::files::field_ids::FieldIds;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
+use crate::seal::pinning::apply_pins;
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
 use crate::seal::sealing::{Base, Made, make, reserve_directory};
@@ -231,9 +232,10 @@ impl Sealer {
             self.scout = Some(scout);
             return Ok(Step::Waiting { records });
         };
+        field_ids.begin_shape(&self.chain, &self.plan)?;
         let mut questioned = None;
         if self.chain.last().is_none() {
-            if self.questions_first {
+            if self.questions_first && field_ids.shaped.is_none() {
                 let mut foreseen = field_ids.clone();
                 foreseen.foresee(&self.chain, &self.plan)?;
                 // Nothing is written yet.
@@ -345,6 +347,8 @@ impl Sealer {
             let field_ids = FieldIds::checked(&self.chain)?;
             // Refuses an unsuitable plan now, and not only when a chunk is full.
             field_ids.clone().foresee(&self.chain, &self.plan)?;
+            // This happens once, so that two sealers with different pins do not take turns for ever.
+            apply_pins(&self.plan, &mut self.chain)?;
             self.field_ids = Some(field_ids);
         }
         self.find_resume_point()

@@ -1,6 +1,7 @@
 //! Makes one chunk in memory: its files from the records of a log, and its manifest from the files.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::{panic, thread};
 
@@ -13,6 +14,7 @@ use sha2::{Digest, Sha256};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::Encoder;
+use crate::files::shaped::{self, Shaped};
 use crate::plan::{Layout, Numbering, Plan};
 use crate::rows::tables::{Filled, Row, Tables};
 use crate::rows::trial::{Times, Trial};
@@ -119,6 +121,20 @@ pub(crate) fn make_from(
     last: TransId,
 ) -> Result<Made, Error> {
     let place = log.place(last);
+    if let Some(shaped) = &field_ids.shaped {
+        let shaped = Shaped {
+            shape: walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape)),
+            ..shaped.clone()
+        };
+        let (rows, shaped, (mut manifest, mut walk)) = shaped.encode(|filling| {
+            let mut walk = walk.clone();
+            Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
+        })?;
+        let (files, trial) = (with_shape(&mut manifest, rows, &shaped), trial_of(&manifest));
+        walk.shape = Some(shaped.shape);
+        set_id_and_path(plan, &mut manifest, 0)?;
+        return Ok(Made { manifest, last: place, files, trial, walk });
+    }
     let (sender, receiver) = sync_channel::<Filled>(BATCHES_AHEAD);
     let encode = move || {
         let mut encoding = Encoding::default();
@@ -155,14 +171,41 @@ pub(crate) fn fill(
     last: TransId,
     hand_over: &mut dyn FnMut(Filled),
 ) -> Result<(Manifest, Trial), Error> {
-    let first = base.next();
-    let keys = keys(plan);
-    let mut tables = Tables::new(plan, types, &keys);
+    if plan.auto_table().is_some() {
+        // Every record fits such a table.
+        return each_row(plan, log, (base, walk), last, &mut |_| Ok(()))
+            .map(|made| (made.clone(), trial_of(&made)));
+    }
+    let mut tables = Tables::new(plan, types, &keys(plan));
     let mut times = Times::default();
     let mut hand_over = |filled: Filled| {
         times.add(&filled);
         hand_over(filled);
     };
+    let manifest = each_row(plan, log, (base, walk), last, &mut |row| {
+        tables.push(row);
+        tables.take_many(&mut hand_over)
+    })?;
+    let misfits = tables.misfits.take();
+    tables.finish()?.into_iter().for_each(&mut hand_over);
+    let trial = Trial { misfits, early: times.early(), ..trial_of(&manifest) };
+    Ok((manifest, trial))
+}
+
+/// Returns the trial of a chunk that has nothing to report.
+fn trial_of(manifest: &Manifest) -> Trial {
+    Trial { records: manifest.last_transid - manifest.first_transid + 1, misfits: None, early: Vec::new() }
+}
+
+/// Calls a function with each record up to `last`, and returns the manifest that [`fill`] does.
+fn each_row(
+    plan: &Plan,
+    log: &Reader,
+    (base, walk): (&Base<'_>, &mut Walk),
+    last: TransId,
+    each: &mut dyn FnMut(Row<'_>) -> Result<(), Error>,
+) -> Result<Manifest, Error> {
+    let (first, keys) = (base.next(), keys(plan));
     let mut blocks: Option<(u64, u64)> = None;
     let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
     for batch in log.batches(first..=last) {
@@ -178,20 +221,16 @@ pub(crate) fn fill(
             }
             blocks = Some((first_block, placed.block));
             let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
-            tables.push(Row { placed: &placed, record: stored, document: &document });
-            tables.take_many(&mut hand_over)?;
+            each(Row { placed: &placed, record: stored, document: &document })?;
             if record.id == last {
                 last_record = Some(record_digest(stored.id, stored.type_no, stored.bytes));
             }
         }
     }
-    let misfits = tables.misfits.take();
-    tables.finish()?.into_iter().for_each(&mut hand_over);
     let Some(((first_block, last_block), last_record)) = blocks.zip(last_record) else {
         return Err(Halt::LogDiffers { sealed: last, last: log.last() }.into());
     };
-    let records = last.next().get() - first.get();
-    let manifest = Manifest {
+    Ok(Manifest {
         chunk: String::new(),
         dataset: plan.dataset.clone(),
         files: BTreeMap::new(),
@@ -207,8 +246,27 @@ pub(crate) fn fill(
         replaces: Vec::new(),
         sequence: base.last.map_or(1, |last| last.sequence.saturating_add(1)),
         version: 1,
-    };
-    Ok((manifest, Trial { records, misfits, early: times.early() }))
+    })
+}
+
+/// Enters the rows of a table that shapes itself and their shape into a manifest, and returns the two files.
+///
+/// # Panics
+/// Unless there is one row for each record of the manifest.
+pub(crate) fn with_shape(manifest: &mut Manifest, (bytes, rows): (Bytes, u64), shaped: &Shaped) -> Files {
+    assert_eq!(rows, trial_of(manifest).records, "a table that shapes itself has one row for each record");
+    let files = vec![shaped.shape_file(), (shaped.file.clone(), bytes)];
+    let entries = files
+        .iter()
+        .zip([0, rows])
+        .map(|((name, bytes), rows)| (name.clone(), entry(bytes, FileKind::Table, rows)));
+    (manifest.files, manifest.version) = (entries.collect(), shaped::VERSION);
+    files
+}
+
+fn entry(bytes: &[u8], kind: FileKind, rows: u64) -> FileEntry {
+    let (blake3, sha256) = (hex::encode(blake3::hash(bytes).as_bytes()), hex::encode(Sha256::digest(bytes)));
+    FileEntry { blake3, bytes: bytes.len() as u64, kind, rows, sha256 }
 }
 
 /// The files of one chunk while they are encoded.
@@ -236,14 +294,7 @@ impl Encoding {
         let (mut files, mut entries) = (Vec::new(), BTreeMap::new());
         for (name, (kind, encoder)) in self.files {
             let (bytes, rows) = encoder.finish()?;
-            let entry = FileEntry {
-                blake3: hex::encode(blake3::hash(&bytes).as_bytes()),
-                bytes: bytes.len() as u64,
-                kind,
-                rows,
-                sha256: hex::encode(Sha256::digest(&bytes)),
-            };
-            entries.insert(name.clone(), entry);
+            entries.insert(name.clone(), entry(&bytes, kind, rows));
             files.push((name, bytes));
         }
         files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));

@@ -28,6 +28,9 @@ pub struct Column {
     pub(crate) required: Option<bool>,
     pub(crate) encoding: Encoding,
     pub(crate) zone: Option<FixedOffset>,
+    /// Set for the one column `*` of a table that shapes itself, which stands for all keys: the paths and types of its
+    /// pins, as a plan writes them.
+    pub(crate) pins: Option<Vec<(String, String)>>,
 }
 
 /// The types of columns, by the name that a plan gives them.
@@ -208,7 +211,7 @@ impl Column {
         let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
         let is_optional = required != Some(true);
         let (encoding, zone) = (Encoding::default(), None);
-        Column { name, kind, from, is_optional, of, required, encoding, zone }
+        Column { name, kind, from, is_optional, of, required, encoding, zone, pins: None }
     }
 
     /// Returns the precision and scale, if it is a `decimal(p, s)`.

@@ -39,6 +39,16 @@ impl<'a> Json<'a> {
         document.ok_or_else(|| reason(bytes))
     }
 
+    /// Like `parse`, but accepts numbers of any size, and reads `NaN` and `Infinity` as null, as Python and
+    /// JavaScript write them. Also returns whether there was such a word.
+    pub(crate) fn parse_leniently(bytes: &'a [u8]) -> Option<(Json<'a>, bool)> {
+        let text = std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
+        let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: Some(false) };
+        let (mut document, (first, at)) = (Json::Null, scan.next(0)?);
+        let end = scan.value(first, at, Some(&mut document))?;
+        scan.next(end).is_none().then_some((document, scan.has_no_number?))
+    }
+
     /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
     pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
         match self {
@@ -112,7 +122,7 @@ const SHORT_NUMBER: usize = 300;
 /// Parses a document in one pass, and keeps only these keys if it is an object. Values that nobody needs are
 /// checked, but not built. `None` if the text is not JSON.
 fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
-    let mut scan = Scan { text, depth: 0, unescaped: None };
+    let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: None };
     let mut document = Json::Null;
     let end = match (scan.next(0)?, keys) {
         ((b'{', at), Keys::These(keys)) => scan.fields(at, keys, &mut document)?,
@@ -130,6 +140,8 @@ struct Scan<'a> {
     depth: u8,
     /// The text that was read last, without its escapes. `None` if it has none.
     unescaped: Option<String>,
+    /// For a lenient scan: whether `NaN` or `Infinity` was read.
+    has_no_number: Option<bool>,
 }
 
 impl<'a> Scan<'a> {
@@ -157,7 +169,10 @@ impl<'a> Scan<'a> {
                 put(place, Json::Text(text));
                 Some(end + 1)
             }
+            b'-' if self.byte(at) == Some(b'I') => self.no_number("Infinity", at, place),
             b'-' | b'0'..=b'9' => self.number(at - 1, place),
+            b'N' => self.no_number("aN", at, place),
+            b'I' => self.no_number("nfinity", at, place),
             b'{' => self.object(at, place),
             b'[' => self.list(at, place),
             b't' => self.word("rue", at, Json::Bool(true), place),
@@ -171,6 +186,11 @@ impl<'a> Scan<'a> {
         let is_there = self.text.get(at..)?.starts_with(rest);
         put(place, value);
         is_there.then_some(at + rest.len())
+    }
+
+    fn no_number(&mut self, rest: &str, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
+        *self.has_no_number.as_mut()? = true;
+        self.word(rest, at, Json::Null, place)
     }
 
     fn object(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
@@ -257,7 +277,7 @@ impl<'a> Scan<'a> {
             end = self.digits(if is_signed { end + 2 } else { end + 1 })?;
         }
         let text = self.text.get(start..end)?;
-        if has_exponent || text.len() > SHORT_NUMBER {
+        if (has_exponent || text.len() > SHORT_NUMBER) && self.has_no_number.is_none() {
             serde_json::from_str::<f64>(text).ok()?;
         }
         if let Some(place) = place {

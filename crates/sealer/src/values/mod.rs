@@ -1,5 +1,6 @@
 //! The values of records: JSON, numbers and times, and the types of columns that take them.
 
+pub(crate) mod cells;
 pub(crate) mod column;
 pub(crate) mod json;
 pub(crate) mod json_path;

@@ -13,6 +13,7 @@ mod released_api;
 mod repairs;
 mod same_log;
 mod sealing;
+mod shapes;
 mod store;
 mod streams;
 mod two_logs;

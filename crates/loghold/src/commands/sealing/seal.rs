@@ -65,7 +65,7 @@ fn plan_and_log(arguments: &SealArguments) -> Outcome<(Plan, &Path)> {
 
 /// Warns of a plan that loses values.
 pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
-    if plan.retain == Retain::Unsealed && plan.raw_table().is_none() {
+    if plan.retain == Retain::Unsealed && !plan.keeps_records() {
         notes.say(
             "retain = \"unsealed\" removes sealed records from the log, and no table keeps what the columns do not name: add one with \
              columns = \"raw\" to keep it",

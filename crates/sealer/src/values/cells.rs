@@ -50,6 +50,37 @@ impl Cells {
         list.len() as i128
     }
 
+    /// Adds nulls until there are so many cells.
+    #[inline]
+    pub(crate) fn fill_up(&mut self, len: usize) {
+        if self.numbers.len() < len {
+            self.numbers.resize(len, 0);
+            self.is_there.resize(len, false);
+        }
+    }
+
+    /// Turns whole numbers into floats. All of them must have 53 bits at most.
+    #[expect(clippy::cast_precision_loss, reason = "a float has 53 bits")]
+    pub(crate) fn widen(&mut self) {
+        self.numbers.iter_mut().for_each(|number| *number = (*number as f64).to_bits().into());
+    }
+
+    /// Takes all cells out, as a struct or a list whose content is kept elsewhere. Each cell of a list is the number
+    /// of its items.
+    pub(crate) fn take_around(
+        &mut self,
+        of: &DataType,
+        content: Vec<ArrayData>,
+    ) -> Result<ArrayData, ArrowError> {
+        let nulls = NullBuffer::from(self.is_there.as_slice());
+        let column =
+            ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(Some(nulls)).child_data(content);
+        let column =
+            if let DataType::List(_) = of { column.add_buffer(self.offsets::<i32>()) } else { column };
+        *self = Cells::default();
+        column.build()
+    }
+
     /// Removes the cells after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.is_there.truncate(len);

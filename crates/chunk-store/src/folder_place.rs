@@ -1,0 +1,60 @@
+//! `FolderPlace`: a folder of another place. A thousand stores share one client, or one handle of a directory.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::error::Error;
+use crate::place::{Created, Dated, Place};
+
+#[derive(Debug)]
+pub(crate) struct FolderPlace {
+    pub(crate) whole: Arc<dyn Place>,
+    /// It has no slash at either end.
+    pub(crate) folder: String,
+}
+
+impl FolderPlace {
+    fn name(&self, name: &str) -> String {
+        if name.is_empty() { self.folder.clone() } else { format!("{}/{name}", self.folder) }
+    }
+}
+
+impl Place for FolderPlace {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        self.whole.put(&self.name(name), bytes)
+    }
+
+    fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
+        self.whole.put_new(&self.name(name), bytes)
+    }
+
+    fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
+        self.whole.get(&self.name(name), bytes_max)
+    }
+
+    fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
+        self.whole.get_part(&self.name(name), part)
+    }
+
+    fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
+        self.whole.list(&self.name(directory), after)
+    }
+
+    fn list_dated(&self, directory: &str) -> Result<Vec<Dated>, Error> {
+        self.whole.list_dated(&self.name(directory))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), Error> {
+        self.whole.remove(&self.name(name))
+    }
+
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        self.whole.folders(&self.name(directory))
+    }
+
+    fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        self.whole.remove_folder(&self.name(directory))
+    }
+}

@@ -1,0 +1,150 @@
+//! The two files of a chunk whose table shapes itself: its rows, and the shape after its last record.
+//!
+//! The shape is a file of the chunk, so the manifest that commits the rows also commits their columns, and a copy of
+//! the chunk can be read alone. The name of that file has the *generation*, which grows when a pin has all rows made
+//! again. A field id keeps its meaning within a generation.
+
+use std::collections::HashMap;
+
+use arrow_schema::SchemaRef;
+use bytes::Bytes;
+use chunk_store::{Error, Manifest, ManifestChain, Store};
+use rtrans::{Record, RecordRef};
+
+use crate::files::parquet_file::{Encoder, reader, unread};
+use crate::shape::{Rebuilder, Rows, Shape, conform};
+
+/// The version of such a chunk's manifest.
+pub(crate) const VERSION: u32 = 2;
+
+/// The shape of a store's table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Shaped {
+    /// The name of the file with the rows.
+    pub(crate) file: String,
+    pub(crate) generation: u32,
+    pub(crate) shape: std::sync::Arc<Shape>,
+}
+
+impl Shaped {
+    /// Reads the shape of a chunk. `None` if its columns come from a plan.
+    pub(crate) fn of(store: &Store, chunk: &Manifest) -> Result<Option<Shaped>, Error> {
+        if chunk.version < VERSION {
+            return Ok(None);
+        }
+        let file = chunk.files.keys().find(|name| name.ends_with(".parquet")).cloned();
+        let (file, generation) = file
+            .zip(generation(chunk))
+            .ok_or_else(|| Error::damaged(&chunk.path, "it lacks its rows or its shape"))?;
+        let name = shape_file(generation);
+        let shape = Shape::decode(&store.read_file(chunk, &name)?);
+        let shape = shape.map_err(|what| Error::damaged(chunk.object_name(&name), what))?.into();
+        Ok(Some(Shaped { file, generation, shape }))
+    }
+
+    /// Returns the file with the shape.
+    pub(crate) fn shape_file(&self) -> (String, Bytes) {
+        (shape_file(self.generation), self.shape.encode().into())
+    }
+
+    /// Returns the records of the chunk that this is the shape of, some thousand at a time.
+    pub(crate) fn records(
+        &self,
+        rows: Bytes,
+    ) -> Result<impl Iterator<Item = Result<Vec<Record>, Error>> + use<>, Error> {
+        let own = self.clone();
+        Ok(reader(&self.file, rows)?.map(move |rows| {
+            let records = rows.and_then(|rows| Rebuilder::new(&own.shape, &rows)?.records());
+            records.map_err(|error| unread(&own.file, error))
+        }))
+    }
+
+    /// Makes the file of the records that `feed` adds. Returns it with its number of rows, the shape after it, and
+    /// what `feed` returns.
+    ///
+    /// A file has one schema. If a late record changes the shape, `feed` is called once more, so that the rows need
+    /// not be kept in memory.
+    pub(crate) fn encode<T>(
+        &self,
+        mut feed: impl FnMut(&mut Filling<'_>) -> Result<T, Error>,
+    ) -> Result<((Bytes, u64), Shaped, T), Error> {
+        let mut schema = None;
+        for _ in 0..2 {
+            let (rows, is_final) = (Rows::new(Shape::clone(&self.shape)), schema.is_some());
+            let mut filling =
+                Filling { file: &self.file, rows, schema, is_final, encoder: None, is_stale: false };
+            let result = feed(&mut filling)?;
+            filling.hand_over()?;
+            let shape = filling.rows.into_shape();
+            schema = Some(shape.file_schema());
+            if let Some(encoder) = filling.encoder.filter(|_| filling.schema == schema) {
+                return Ok((encoder.finish()?, Shaped { shape: shape.into(), ..self.clone() }, result));
+            }
+        }
+        Err(Error::Store { what: "the records changed while they were read".to_owned(), is_transient: true })
+    }
+}
+
+/// A file while records are added to it.
+pub(crate) struct Filling<'a> {
+    file: &'a str,
+    rows: Rows,
+    /// That of the first rows, unless an earlier try has found the final one.
+    schema: Option<SchemaRef>,
+    is_final: bool,
+    encoder: Option<Encoder>,
+    /// Whether rows had another schema than the file.
+    is_stale: bool,
+}
+
+impl Filling<'_> {
+    pub(crate) fn add(&mut self, record: RecordRef<'_>) -> Result<(), Error> {
+        self.rows.add(record);
+        if self.rows.is_full() { self.hand_over() } else { Ok(()) }
+    }
+
+    fn hand_over(&mut self) -> Result<(), Error> {
+        let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
+        let rows = self.rows.take().map_err(unmade)?;
+        let schema = self.schema.get_or_insert_with(|| rows.schema());
+        self.is_stale |= !self.is_final && schema != rows.schema_ref();
+        if self.is_stale {
+            self.encoder = None;
+            return Ok(());
+        }
+        let encoder =
+            self.encoder.get_or_insert_with(|| Encoder::of_shape(self.file, SchemaRef::clone(schema)));
+        encoder.add(&conform(&rows, schema).map_err(unmade)?)
+    }
+}
+
+fn shape_file(generation: u32) -> String {
+    format!("_shape-{generation}.json")
+}
+
+/// Returns the generation of a chunk. `None` if its columns come from a plan.
+pub(crate) fn generation(chunk: &Manifest) -> Option<u32> {
+    chunk.files.keys().find_map(|name| name.strip_prefix("_shape-")?.strip_suffix(".json")?.parse().ok())
+}
+
+/// Returns the chunks that make up the table. They are the live ones, except while a pin is applied: that replaces
+/// them from the first to the last, and until it has reached the last one, the table has the chunks that it replaced.
+pub(crate) fn shown_chunks(chain: &ManifestChain) -> Vec<&Manifest> {
+    let (mut ahead, present) = (chain.live(), chain.last_live().and_then(generation));
+    if ahead.iter().all(|chunk| generation(chunk) <= present) {
+        return ahead;
+    }
+    // If a chunk was published twice, the first counts, so that the search only leads back.
+    let by_id: HashMap<&String, &Manifest> =
+        chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
+    let mut shown = Vec::new();
+    while let Some(chunk) = ahead.pop() {
+        if generation(chunk) > present && !chunk.replaces.is_empty() {
+            ahead.extend(chunk.replaces.iter().filter_map(|id| by_id.get(id).copied()));
+        } else {
+            shown.push(chunk);
+        }
+    }
+    shown.sort_by_key(|chunk| chunk.first_transid);
+    shown
+}

@@ -1,0 +1,88 @@
+//! Applies the pins of a plan to a table that has chunks already.
+//!
+//! All rows are made again in a new generation, chunk by chunk from the first. The commit point is the manifest that
+//! replaces the last chunk. Until then tables show the replaced chunks and sealers go on in the old generation, so a
+//! crash changes nothing, and the next try begins anew.
+
+use std::slice;
+use std::sync::Arc;
+
+use chunk_store::{Error, Manifest, ManifestChain};
+use rtrans::RecordRef;
+
+use crate::files::shaped::{Shaped, generation};
+use crate::plan::Plan;
+use crate::seal::replacing::{RACES_MAX, replace};
+use crate::seal::sealing::{set_id_and_path, with_shape};
+
+/// Gives the table each pin of the plan that it lacks. Pins that only the table has stay.
+pub(crate) fn apply_pins(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
+    let pins = plan.pins();
+    for _ in 0..RACES_MAX {
+        let Some(last) = chain.last_live().filter(|_| !pins.is_empty()).cloned() else { return Ok(()) };
+        let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
+        let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.pins().contains(pin)).collect();
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let shape = Arc::make_mut(&mut shaped.shape);
+        if lacking.into_iter().fold(false, |concerns_rows, pin| shape.pin(pin) | concerns_rows) {
+            shape.forget_counts();
+            shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
+            rewrite(plan, chain, shaped)?;
+        } else {
+            let rows =
+                (chain.store().read_file(&last, &shaped.file)?, last.last_transid - last.first_transid + 1);
+            publish(plan, chain, &last, (rows, &shaped))?;
+        }
+    }
+    Err(overtaken())
+}
+
+/// Makes all rows again, beginning with this shape. Returns early if another process applies pins too.
+fn rewrite(plan: &Plan, chain: &mut ManifestChain, mut shaped: Shaped) -> Result<(), Error> {
+    let (mut next, mut races) = (0, 0);
+    while let Some(chunk) =
+        chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
+    {
+        let (chunk, store) = (chunk.clone(), chain.store());
+        let Some(own) = Shaped::of(store, &chunk)? else { break };
+        let bytes = store.read_file(&chunk, &own.file)?;
+        let (rows, after, ()) = shaped.encode(|filling| {
+            for records in own.records(bytes.clone())? {
+                for record in &records? {
+                    let (id, type_no, appended_at) = (record.id, record.type_no, record.appended_at);
+                    filling.add(RecordRef { id, type_no, appended_at, bytes: &record.bytes })?;
+                }
+            }
+            Ok(())
+        })?;
+        if publish(plan, chain, &chunk, (rows, &after))? {
+            (next, shaped) = (chunk.last_transid + 1, after);
+        } else if races == RACES_MAX {
+            return Err(overtaken());
+        } else {
+            // A compaction has merged the chunk with later ones.
+            races += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Returns false if another writer has replaced the chunk first.
+fn publish(
+    plan: &Plan,
+    chain: &mut ManifestChain,
+    chunk: &Manifest,
+    (rows, shaped): ((bytes::Bytes, u64), &Shaped),
+) -> Result<bool, Error> {
+    let mut manifest = chunk.clone();
+    let files = with_shape(&mut manifest, rows, shaped);
+    set_id_and_path(plan, &mut manifest, 0)?;
+    Ok(replace(plan, chain, slice::from_ref(chunk), (manifest, files))?.is_some())
+}
+
+fn overtaken() -> Error {
+    let what = format!("pinning a column was given up: other writers were first {RACES_MAX} times");
+    Error::Store { what, is_transient: true }
+}

@@ -1,0 +1,30 @@
+//! A table that shapes itself: the first real value of a key makes its column, and what no cell can show stays in
+//! the row as JSON. `docs/formats/shape.md` has the rule. Everything here is pure.
+//!
+//! The shape is a fold over the records in their order. It never looks ahead, so neither the shape nor a row
+//! depends on where chunks end.
+
+mod arrays;
+mod cell;
+mod document;
+mod kind;
+mod names;
+mod number;
+mod pins;
+mod rebuild;
+mod report;
+mod rows;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod time;
+mod tree;
+
+pub(crate) use arrays::conform;
+pub use kind::Kind;
+pub use pins::Pin;
+pub(crate) use rebuild::Rebuilder;
+pub use report::ShapedColumn;
+pub(crate) use rows::Rows;
+pub(crate) use schema::{RECORD, id_of};
+pub use tree::Shape;

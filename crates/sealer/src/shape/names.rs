@@ -1,0 +1,82 @@
+//! What a key says: whether it can name a column, under which name, and whether its values are times or ids.
+
+/// The columns that are not the user's, also those that are kept free for later, and those that engines add.
+const TAKEN_AT_TOP: [&str; 16] = [
+    "_record",
+    "_appended_at",
+    "_key",
+    "_headers",
+    "_sent_at",
+    "_rest",
+    "_exact",
+    "_raw",
+    "_type",
+    "_file",
+    "_pos",
+    "_spec_id",
+    "_partition",
+    "_deleted",
+    "_row_id",
+    "_last_updated_sequence_number",
+];
+
+const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
+
+/// Returns whether a key is a value, such as an id, a day or a path, and not a name.
+pub(super) fn is_data(key: &str) -> bool {
+    !(1..=64).contains(&key.len())
+        || key.starts_with(|first: char| first.is_ascii_digit())
+        || key.contains('/')
+        || key.bytes().filter(u8::is_ascii_digit).count() > 4
+}
+
+/// Returns the name of a key's column as long as no other has it. SQL needs no quotes for it.
+pub(super) fn plain_name(key: &str) -> String {
+    let plain = key.replace(|letter: char| !letter.is_alphanumeric(), "_");
+    let plain = if key.starts_with('_') { &plain } else { plain.trim_start_matches('_') };
+    // Files have hidden columns that begin so.
+    let is_like_twin = plain.to_ascii_lowercase().starts_with("_twin_");
+    match plain.strip_prefix('_').filter(|_| is_like_twin).unwrap_or(plain) {
+        "" => "column".to_owned(),
+        plain => plain.to_owned(),
+    }
+}
+
+/// Returns a name that none of the others has. SQL ignores upper and lower case.
+pub(super) fn new_name<'a>(key: &str, others: impl Iterator<Item = &'a str>, is_at_top: bool) -> String {
+    let system = TAKEN_AT_TOP.into_iter().filter(|_| is_at_top).map(str::to_owned);
+    let (plain, taken): (_, Vec<String>) =
+        (plain_name(key), others.map(str::to_lowercase).chain(system).collect());
+    let numbered = (2..=taken.len() + 2).map(|number| format!("{plain}_{number}"));
+    let free = [plain.clone()].into_iter().chain(numbered).find(|name| !taken.contains(&name.to_lowercase()));
+    free.expect("there are more names than taken ones")
+}
+
+/// Returns whether a key ends with a word such as `time`, which a unit may follow.
+pub(super) fn names_time(key: &str, unit: &str) -> bool {
+    let mut words = words(key);
+    words.pop_if(|last| last == unit);
+    words.last().is_some_and(|last| TIME_WORDS.contains(&last.as_str()))
+}
+
+pub(super) fn names_id(key: &str) -> bool {
+    words(key).last().is_some_and(|last| last == "id" || last == "ids")
+}
+
+/// Returns the words of `created_at`, `createdAt` or `HTTPTime`, in lower case.
+fn words(key: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    for run in key.split(|letter: char| !letter.is_ascii_alphabetic()) {
+        let is_upper = |at: usize| run.as_bytes().get(at).map(u8::is_ascii_uppercase);
+        let begins = |at: &usize| {
+            is_upper(*at) == Some(true)
+                && (is_upper(at - 1) == Some(false) || is_upper(at + 1) == Some(false))
+        };
+        let mut start = 0;
+        for end in (1..run.len()).filter(begins).chain([run.len()]) {
+            words.extend(run.get(start..end).filter(|word| !word.is_empty()).map(str::to_ascii_lowercase));
+            start = end;
+        }
+    }
+    words
+}

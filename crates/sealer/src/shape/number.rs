@@ -1,0 +1,113 @@
+//! `Number`: a number of JSON, exactly as large as it was written.
+
+use crate::values::json::Json;
+
+/// The largest whole number up to which a double has them all.
+pub(super) const WHOLE_IN_DOUBLE_MAX: u128 = 1 << 53;
+
+/// A number in quotes is not longer than this.
+const QUOTED_BYTES_MAX: usize = 88;
+
+/// `digits` times ten to the power of `exponent`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Number<'a> {
+    /// `None` if there are more than 128 bits hold.
+    digits: Option<i128>,
+    exponent: i64,
+    /// `None` for a whole number of 64 bits.
+    text: Option<&'a str>,
+}
+
+impl<'a> Number<'a> {
+    /// Reads a number, also one in quotes. `"007"` and `"+1"` are none.
+    #[inline]
+    pub(super) fn of(value: &'a Json<'_>) -> Option<Number<'a>> {
+        match value {
+            Json::Whole(whole) => Some(Number { digits: Some(*whole), exponent: 0, text: None }),
+            Json::Decimal(text) => Some(Number::read(text)),
+            Json::Text(text) if text.len() <= QUOTED_BYTES_MAX => {
+                let is_bare =
+                    text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'));
+                (is_bare && Json::parse_leniently(text.as_bytes()).is_some()).then(|| Number::read(text))
+            }
+            _ => None,
+        }
+    }
+
+    /// Reads a valid number of JSON. Zeros at the end of its digits go into the exponent.
+    fn read(text: &'a str) -> Number<'a> {
+        let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let far = if power.starts_with('-') { i32::MIN } else { i32::MAX };
+        let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+        let (mut digits, mut zeros) = (Some(0_i128), 0_u32);
+        for digit in mantissa.bytes().filter(u8::is_ascii_digit).map(|digit| i128::from(digit - b'0')) {
+            zeros = zeros.saturating_add(1);
+            if digit != 0 {
+                let shifted =
+                    |digits: i128| if digits == 0 { Some(0) } else { digits.checked_mul(ten_to(zeros)?) };
+                (digits, zeros) = (digits.and_then(shifted).and_then(|digits| digits.checked_add(digit)), 0);
+            }
+        }
+        let exponent = i64::from(power.parse().unwrap_or(far)) + i64::from(zeros);
+        Number {
+            digits: digits.map(|digits| if text.starts_with('-') { -digits } else { digits }),
+            exponent: if digits == Some(0) { 0 } else { exponent - i64::try_from(fraction).unwrap_or(0) },
+            text: Some(text),
+        }
+    }
+
+    /// Returns whether it has a point or an exponent.
+    pub(super) fn is_written_as_fraction(self) -> bool {
+        self.text.is_some_and(|text| text.contains(['.', 'e', 'E']))
+    }
+
+    /// Returns it times ten to the power of `scale`, without the fraction, and whether there was none.
+    #[inline]
+    pub(super) fn cut(self, scale: i64) -> Option<(i128, bool)> {
+        let (digits, power) = (self.digits?, self.exponent + scale);
+        if power == 0 || digits == 0 {
+            return Some((digits, true));
+        }
+        match u32::try_from(power.unsigned_abs()).ok().and_then(ten_to) {
+            Some(factor) if power < 0 => Some((digits / factor, digits % factor == 0)),
+            None if power < 0 => Some((0, false)),
+            factor => Some((digits.checked_mul(factor?)?, true)),
+        }
+    }
+
+    /// Returns its units as a decimal of this size, if nothing is lost.
+    #[inline]
+    pub(super) fn units(self, digits: u8, scale: u8) -> Option<i128> {
+        let (units, is_exact) = self.cut(scale.into())?;
+        (is_exact && units.unsigned_abs() < 10_u128.pow(digits.into())).then_some(units)
+    }
+
+    /// Returns the nearest double, and whether its shortest spelling is this number.
+    #[expect(clippy::cast_precision_loss, reason = "the loss is reported")]
+    pub(super) fn double(self) -> Option<(f64, bool)> {
+        let double = match self.text {
+            Some(text) => text.parse().ok().filter(|double: &f64| double.is_finite())?,
+            None => self.digits? as f64,
+        };
+        // A double tells all numbers of 15 digits apart, unless it is tiny.
+        let is_short = self.digits.is_some_and(|digits| digits.unsigned_abs() < 1_000_000_000_000_000);
+        if is_short && self.exponent > -300 {
+            return Some((double, true));
+        }
+        let shortest = format!("{double:e}");
+        let back = Number::read(&shortest);
+        Some((double, self.cut(-back.exponent).is_some_and(|own| Some(own) == back.digits.zip(Some(true)))))
+    }
+}
+
+fn ten_to(power: u32) -> Option<i128> {
+    10_i128.checked_pow(power)
+}
+
+/// Writes so many units of a decimal as a number of JSON, without zeros at the end of its fraction.
+pub(super) fn decimal_text(units: i128, scale: usize) -> String {
+    let digits = format!("{:0width$}", units.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let (sign, fraction) = (if units < 0 { "-" } else { "" }, fraction.trim_end_matches('0'));
+    format!("{sign}{whole}{}{fraction}", if fraction.is_empty() { "" } else { "." })
+}

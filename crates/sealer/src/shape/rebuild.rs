@@ -1,0 +1,156 @@
+//! `Rebuilder`: makes the record of a row again. Every value comes back, but not the order of keys, the blanks, or
+//! the spelling of a number.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_schema::ArrowError;
+use rtrans::{Record, TransId, TypeNo};
+
+use crate::shape::arrays::conform;
+use crate::shape::document::{quoted, text_of};
+use crate::shape::kind::Kind;
+use crate::shape::number::decimal_text;
+use crate::shape::schema::{APPENDED_AT, EXACT, RAW, RECORD, REST, TYPE};
+use crate::shape::time::{Form, MICROS_IN_DAY};
+use crate::shape::tree::{Node, Shape};
+use crate::values::json::Json;
+
+/// Rows with the columns of a shape.
+#[derive(Debug)]
+pub(crate) struct Rebuilder<'s> {
+    shape: &'s Shape,
+    rows: RecordBatch,
+    /// How many system columns come before the user's.
+    system: usize,
+}
+
+/// A value's parts in `_rest` and in `_exact`.
+type Notes<'n> = [Option<&'n Json<'n>>; 2];
+
+impl<'s> Rebuilder<'s> {
+    /// The shape is the one that made the rows, or a later one of the same generation.
+    pub(crate) fn new(shape: &'s Shape, rows: &RecordBatch) -> Result<Rebuilder<'s>, ArrowError> {
+        Ok(Rebuilder {
+            shape,
+            rows: conform(rows, &shape.file_schema())?,
+            system: shape.system_fields().len(),
+        })
+    }
+
+    /// Returns the records of all rows.
+    pub(crate) fn records(&self) -> Result<Vec<Record>, ArrowError> {
+        let odd = |row| ArrowError::InvalidArgumentError(format!("no record has made row {row}"));
+        (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| odd(row))).collect()
+    }
+
+    fn record(&self, row: usize) -> Option<Record> {
+        let cell = |name| self.rows.column_by_name(name).filter(|column| column.is_valid(row));
+        let long = |name| Some(cell(name)?.as_primitive::<Int64Type>().value(row));
+        let micros =
+            cell(APPENDED_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+        let bytes = if let Some(raw) = cell(RAW) {
+            raw.as_binary::<i32>().value(row).to_vec()
+        } else {
+            let note = |name| match cell(name) {
+                Some(texts) => {
+                    Some(Some(Json::parse_leniently(texts.as_string::<i32>().value(row).as_bytes())?.0))
+                }
+                None => Some(None),
+            };
+            let (rest, exact) = (note(REST)?, note(EXACT)?);
+            let own = self.rows.columns().get(self.system..)?;
+            match rest.as_ref().filter(|rest| !matches!(rest, Json::Map(_))) {
+                Some(no_object) => text_of(no_object),
+                None => object(&self.shape.root, own, row, [rest.as_ref(), exact.as_ref()]),
+            }
+            .into_bytes()
+        };
+        Some(Record {
+            id: TransId::new(long(RECORD)?.try_into().ok()?)?,
+            type_no: TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?),
+            appended_at: micros
+                .and_then(|micros| UNIX_EPOCH.checked_add(Duration::from_micros(micros.try_into().ok()?))),
+            bytes,
+        })
+    }
+}
+
+/// Returns the value of a column as JSON; `None` if the record did not have its key.
+fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<String> {
+    let whole = notes.into_iter().flatten().next();
+    if column.is_null(at) {
+        return whole.map(text_of);
+    }
+    match (node.kind, whole) {
+        (Kind::Struct, _) => Some(object(node, column.as_struct().columns(), at, notes)),
+        (Kind::List, _) => {
+            let (field, items, parts) =
+                (node.fields.first()?, column.as_list::<i32>().value(at), by_key(notes));
+            let item = |place: usize| {
+                value(
+                    field,
+                    &items,
+                    place,
+                    parts.get(place.to_string().as_str()).copied().unwrap_or_default(),
+                )
+            };
+            Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
+        }
+        (_, Some(exact)) => Some(text_of(exact)),
+        (_, None) => single(node, column, at),
+    }
+}
+
+fn object(node: &Node, columns: &[ArrayRef], at: usize, notes: Notes<'_>) -> String {
+    let (mut parts, mut entries) = (by_key(notes), Vec::new());
+    for (field, column) in node.fields.iter().zip(columns) {
+        let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
+        entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));
+    }
+    for (key, notes) in parts {
+        entries.extend(
+            notes.into_iter().flatten().next().map(|note| format!("{}:{}", quoted(key), text_of(note))),
+        );
+    }
+    format!("{{{}}}", entries.join(","))
+}
+
+fn by_key(notes: Notes<'_>) -> BTreeMap<&str, Notes<'_>> {
+    let mut all: BTreeMap<&str, Notes<'_>> = BTreeMap::new();
+    for (which, note) in notes.into_iter().enumerate() {
+        let Some(Json::Map(entries)) = note else { continue };
+        for (key, part) in entries {
+            if let Some(place) = all.entry(key).or_default().get_mut(which) {
+                *place = Some(part);
+            }
+        }
+    }
+    all
+}
+
+fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
+    match node.kind {
+        Kind::Struct | Kind::List => None,
+        Kind::Json => Some(column.as_string::<i32>().value(at).to_owned()),
+        Kind::Text => Some(quoted(column.as_string::<i32>().value(at))),
+        Kind::Bool => Some(column.as_boolean().value(at).to_string()),
+        Kind::Long => Some(column.as_primitive::<Int64Type>().value(at).to_string()),
+        Kind::Double => {
+            // A widened column has whole numbers too.
+            let shortest = format!("{:?}", column.as_primitive::<Float64Type>().value(at));
+            Some(shortest.strip_suffix(".0").unwrap_or(&shortest).to_owned())
+        }
+        Kind::Decimal(_, scale) => {
+            Some(decimal_text(column.as_primitive::<Decimal128Type>().value(at), scale.into()))
+        }
+        Kind::Date => Form::Day
+            .write(i64::from(column.as_primitive::<Date32Type>().value(at)).checked_mul(MICROS_IN_DAY)?),
+        Kind::Time | Kind::LocalTime => {
+            node.form.as_ref()?.write(column.as_primitive::<TimestampMicrosecondType>().value(at))
+        }
+    }
+}

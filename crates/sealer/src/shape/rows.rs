@@ -1,0 +1,372 @@
+//! `Rows`: makes exactly one row of each record, and lets the shape grow by it.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::time::UNIX_EPOCH;
+
+use arrow_array::{ArrayRef, RecordBatch, make_array};
+use arrow_schema::{ArrowError, DataType, Field};
+use rtrans::RecordRef;
+
+use crate::shape::arrays::converted;
+use crate::shape::cell::first_kind;
+use crate::shape::document::{is_void, parse, text_of};
+use crate::shape::kind::Kind;
+use crate::shape::names::{is_data, new_name};
+use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::schema::View;
+use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
+use crate::values::cells::Cells;
+use crate::values::json::Json;
+use crate::values::value::Cell;
+
+/// Rows are handed over when there are so many, or their records have so many bytes, or their columns so many cells.
+const BATCH_ROWS: usize = 8 << 10;
+const BATCH_BYTES: usize = 4 << 20;
+const BATCH_CELLS: usize = 1 << 20;
+
+/// The most objects in the lists of one record that get cells. Each takes room in every column of its list, also if
+/// it is empty.
+const OBJECTS_MAX: usize = 1 << 16;
+
+/// The rows that were not handed over yet, and the shape after the last of them.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    shape: Shape,
+    leaves: usize,
+    root: Slot,
+    /// In the order of [`Shape::system_fields`].
+    system: [Cells; 6],
+    len: usize,
+    bytes: usize,
+    objects: usize,
+}
+
+/// The cells of one column. Nulls are only added before the next cell that is none, so a key that a record lacks
+/// costs nothing.
+#[derive(Debug, Default)]
+struct Slot {
+    cells: Cells,
+    /// For a list: the number of all its items.
+    items: usize,
+    /// One for each field of the column, and their places by key.
+    fields: Vec<Slot>,
+    places: HashMap<String, usize>,
+}
+
+/// What all columns share while a record is split.
+struct Fold<'s> {
+    record: u64,
+    pins: &'s [Pin],
+    last_id: &'s mut u32,
+    changes: &'s mut u32,
+    leaves: &'s mut usize,
+    objects_left: usize,
+}
+
+/// The steps that lead to a value, the last one first.
+#[derive(Clone, Copy)]
+struct Path<'p> {
+    step: &'p str,
+    above: Option<&'p Path<'p>>,
+}
+
+/// The parts of a value for `_rest` and for `_exact`. The items of a list are there by their places.
+#[derive(Default)]
+struct Notes<'a> {
+    rest: Option<Json<'a>>,
+    exact: Option<Json<'a>>,
+}
+
+impl Rows {
+    pub(crate) fn new(shape: Shape) -> Rows {
+        let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
+        Rows { shape, leaves, root, system: Default::default(), len: 0, bytes: 0, objects: 0 }
+    }
+
+    pub(crate) fn into_shape(self) -> Shape {
+        self.shape
+    }
+
+    pub(crate) fn add(&mut self, record: RecordRef<'_>) {
+        let Shape { changes, last_id, pins, has_types, unread, root, .. } = &mut self.shape;
+        let (id, leaves) = (record.id.get(), &mut self.leaves);
+        let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX };
+        let (notes, is_odd) = match parse(record.bytes) {
+            Some((Json::Map(all), is_odd)) => {
+                (fold.object((root, &mut self.root), self.len, None, all), is_odd)
+            }
+            Some((other, is_odd)) => {
+                root.tally.misfits.add(id);
+                (Notes { rest: Some(other), exact: None }, is_odd)
+            }
+            None => {
+                unread.add(id);
+                (Notes::default(), true)
+            }
+        };
+        self.objects += OBJECTS_MAX - fold.objects_left;
+        let type_no = Some(record.type_no.0).filter(|type_no| *type_no != 0);
+        if type_no.is_some() && !*has_types {
+            (*has_types, *changes) = (true, *changes + 1);
+        }
+        let micros = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
+        let cells = [
+            Some(Cell::Whole(id.into())),
+            micros
+                .and_then(|since| i64::try_from(since.as_micros()).ok())
+                .map(|micros| Cell::Whole(micros.into())),
+            notes.rest.map(text),
+            notes.exact.map(text),
+            is_odd.then_some(Cell::Bytes(Cow::Borrowed(record.bytes))),
+            type_no.map(|type_no| Cell::Whole(type_no.into())),
+        ];
+        for (column, cell) in self.system.iter_mut().zip(&cells) {
+            column.push(cell.as_ref().unwrap_or(&Cell::Null));
+        }
+        self.len += 1;
+        self.bytes += record.bytes.len();
+    }
+
+    /// Returns whether the rows should be taken. That depends on the records alone.
+    pub(crate) fn is_full(&self) -> bool {
+        self.len >= BATCH_ROWS
+            || self.bytes >= BATCH_BYTES
+            || (self.len + self.objects) * self.leaves >= BATCH_CELLS
+    }
+
+    /// Takes the rows out, with the columns that a file has under the present shape.
+    pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
+        let mut columns = Vec::new();
+        for (field, mut cells) in self.shape.system_fields().iter().zip(std::mem::take(&mut self.system)) {
+            columns.push(make_array(cells.take(field.data_type())?));
+        }
+        let root = &self.shape.root;
+        columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
+        (self.len, self.bytes, self.objects) = (0, 0, 0);
+        RecordBatch::try_new(self.shape.file_schema(), columns)
+    }
+}
+
+impl Fold<'_> {
+    /// Puts a value into a column's cell number `at`, and returns what that does not show.
+    #[inline]
+    fn split<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        path: &Path<'_>,
+        value: Json<'a>,
+    ) -> Notes<'a> {
+        if is_void(&value) && (node.kind != Kind::Json || value == Json::Null) {
+            if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
+                slot.put(at, &Cell::Whole(0));
+            }
+            return Notes { rest: None, exact: Some(value) };
+        }
+        let value = match (node.kind, value) {
+            (Kind::Struct, Json::Map(entries)) => {
+                slot.put(at, &Cell::Whole(0));
+                return self.object((node, slot), at, Some(path), entries);
+            }
+            (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
+                self.objects_left -= objects_in(&items);
+                return self.list((node, slot), at, path, items);
+            }
+            (_, value) => value,
+        };
+        let kind = (node.kind, node.has_twin);
+        let cell = node.cell(&value, self.record);
+        if (node.kind, node.has_twin) != kind {
+            *self.changes += 1;
+        }
+        if node.kind != kind.0 {
+            slot.cells.widen();
+        }
+        let Some((cell, is_exact)) = cell else {
+            node.count_misfit(&value, self.record);
+            return Notes { rest: Some(value), exact: None };
+        };
+        slot.put(at, &cell);
+        drop(cell);
+        node.tally.conversions += u64::from(!is_exact);
+        Notes { rest: None, exact: (!is_exact).then_some(value) }
+    }
+
+    fn object<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        above: Option<&Path<'_>>,
+        entries: Vec<(Cow<'a, str>, Json<'a>)>,
+    ) -> Notes<'a> {
+        let (mut notes, mut expected) = (Notes::default(), 0);
+        for (key, value) in entries {
+            // Most records have their keys in the order of the first.
+            let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
+            let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
+            expected = place.map_or(expected, |place| place + 1);
+            let own = self.field((node, slot), (place, at), &Path { step: &key, above }, value);
+            notes.add(own, || key.clone());
+        }
+        notes
+    }
+
+    fn list<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        above: &Path<'_>,
+        items: Vec<Json<'a>>,
+    ) -> Notes<'a> {
+        let (mut notes, path, start) =
+            (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
+        slot.put(at, &Cell::Whole(items.len() as i128));
+        slot.items += items.len();
+        for (number, item) in items.into_iter().enumerate() {
+            let place = (!node.fields.is_empty()).then_some(0);
+            let own = self.field((node, slot), (place, start + number), &path, item);
+            notes.add(own, || number.to_string().into());
+        }
+        notes
+    }
+
+    /// Splits a value of a struct or a list. `place` is that of its column, if there is one yet.
+    #[inline]
+    fn field<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        (place, at): (Option<usize>, usize),
+        path: &Path<'_>,
+        value: Json<'a>,
+    ) -> Notes<'a> {
+        if place.is_none() && is_void(&value) {
+            return Notes { rest: None, exact: Some(value) };
+        }
+        let place = place.or_else(|| self.new_column((node, slot), path, &value));
+        if let Some(field) =
+            place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
+        {
+            return self.split(field, at, path, value);
+        }
+        node.tally.refused.add(self.record);
+        Notes { rest: Some(value), exact: None }
+    }
+
+    /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
+    /// no column lacks some of its values.
+    #[cold]
+    fn new_column(&mut self, (parent, slot): Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
+        let (is_at_top, is_crowded) = (path.above.is_none(), *self.leaves >= NESTED_LEAVES_MAX);
+        let pin = self.pins.iter().find(|pin| pin.path.iter().rev().map(String::as_str).eq(path.steps()));
+        let is_full = if is_at_top {
+            *self.leaves >= LEAVES_MAX
+        } else {
+            // Parquet has no struct without a field.
+            (is_crowded || parent.fields.len() >= FIELDS_MAX) && !parent.fields.is_empty()
+        };
+        if parent.kind == Kind::Struct && pin.is_none() && (is_full || is_data(path.step)) {
+            return None;
+        }
+        let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
+        let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
+        let (kind, has_twin) = match (pin, first_kind(key, path.steps().count(), value)) {
+            (Some(pin), _) => (pin.kind, false),
+            (None, (kind, _)) if kind.is_nested() && (is_long || (is_crowded && is_at_top)) => {
+                (Kind::Json, false)
+            }
+            (None, chosen) => chosen,
+        };
+        *self.last_id += 2;
+        *self.changes += 1;
+        *self.leaves += usize::from(!kind.is_nested());
+        let others = parent.fields.iter().map(|field| field.name.as_str());
+        let name = if parent.kind == Kind::List {
+            "element".to_owned()
+        } else {
+            new_name(path.step, others, is_at_top)
+        };
+        slot.places.insert(path.step.to_owned(), parent.fields.len());
+        slot.fields.push(Slot::default());
+        parent
+            .fields
+            .push(Node { has_twin, ..Node::new(*self.last_id, (path.step, name), kind, self.record) });
+        Some(parent.fields.len() - 1)
+    }
+}
+
+type Column<'c> = (&'c mut Node, &'c mut Slot);
+
+/// Returns how many items of a list may take room in many columns.
+fn objects_in(items: &[Json<'_>]) -> usize {
+    if items.iter().any(|item| matches!(item, Json::Map(_))) { items.len() } else { 0 }
+}
+
+impl Path<'_> {
+    fn steps(&self) -> impl Iterator<Item = &str> {
+        std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
+    }
+}
+
+impl<'a> Notes<'a> {
+    #[inline]
+    fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
+        if of_field.rest.is_none() && of_field.exact.is_none() {
+            return;
+        }
+        for (all, part) in [(&mut self.rest, of_field.rest), (&mut self.exact, of_field.exact)] {
+            if let Some(part) = part
+                && let Json::Map(entries) = all.get_or_insert(Json::Map(Vec::new()))
+            {
+                entries.push((key(), part));
+            }
+        }
+    }
+}
+
+impl Slot {
+    fn of(node: &Node) -> Slot {
+        let places = node.fields.iter().enumerate().map(|(place, field)| (field.key.clone(), place));
+        Slot {
+            fields: node.fields.iter().map(Slot::of).collect(),
+            places: places.collect(),
+            ..Slot::default()
+        }
+    }
+
+    #[inline]
+    fn put(&mut self, at: usize, cell: &Cell<'_>) {
+        self.cells.fill_up(at);
+        self.cells.push(cell);
+    }
+
+    /// Takes the columns out that a struct or a list consists of. Those beyond its own fields are twins.
+    fn take_fields(
+        &mut self,
+        node: &Node,
+        wanted: &[Field],
+        len: usize,
+    ) -> Result<Vec<ArrayRef>, ArrowError> {
+        let mut columns = Vec::new();
+        for ((slot, node), field) in self.fields.iter_mut().zip(&node.fields).zip(wanted) {
+            columns.push(slot.take(node, field.data_type(), len)?);
+        }
+        let longs = node.fields.iter().zip(&columns).filter(|(field, _)| field.items().has_twin);
+        let twins = longs.zip(wanted.iter().skip(columns.len()));
+        let twins = twins.map(|((_, longs), twin)| converted(longs, twin.data_type()));
+        let twins = twins.collect::<Result<Vec<_>, _>>()?;
+        Ok([columns, twins].concat())
+    }
+
+    fn take(&mut self, node: &Node, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
+        self.cells.fill_up(len);
+        let (fields, len): (Vec<Field>, _) = match of {
+            DataType::Struct(fields) => (fields.iter().map(|field| Field::clone(field)).collect(), len),
+            DataType::List(items) => (vec![Field::clone(items)], std::mem::take(&mut self.items)),
+            _ => return self.cells.take(of).map(make_array),
+        };
+        let content = self.take_fields(node, &fields, len)?.iter().map(|column| column.to_data()).collect();
+        self.cells.take_around(of, content).map(make_array)
+    }
+}

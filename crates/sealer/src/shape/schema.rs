@@ -1,0 +1,102 @@
+//! The columns of a shape as Arrow has them: in files, with their twins, and as engines see them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
+use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+
+use crate::shape::kind::Kind;
+use crate::shape::tree::{Node, Shape};
+use crate::values::column::timestamp;
+
+/// The column with the id of each row's record.
+pub(crate) const RECORD: &str = "_record";
+pub(super) const APPENDED_AT: &str = "_appended_at";
+pub(super) const TYPE: &str = "_type";
+pub(super) const REST: &str = "_rest";
+pub(super) const EXACT: &str = "_exact";
+pub(super) const RAW: &str = "_raw";
+
+/// Whether twins are among the columns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    File,
+    Table,
+}
+
+impl Shape {
+    /// Returns the columns of a file. The system columns come first, because rows are sorted by the first.
+    pub(crate) fn file_schema(&self) -> SchemaRef {
+        Arc::new(Schema::new([self.system_fields(), self.root.own_fields(View::File)].concat()))
+    }
+
+    /// Returns the columns that engines see. The user's come first.
+    pub(crate) fn table_fields(&self) -> Fields {
+        [self.root.own_fields(View::Table), self.system_fields()].concat().into()
+    }
+
+    /// Returns a number that grows with each change of the columns.
+    pub(crate) fn version(&self) -> u32 {
+        self.changes
+    }
+
+    /// Returns the highest field id, which may be that of a twin.
+    pub(crate) fn last_field_id(&self) -> u32 {
+        self.last_id + 1
+    }
+
+    pub(super) fn system_fields(&self) -> Vec<Field> {
+        let mut fields = vec![
+            numbered(RECORD, DataType::Int64, 1).with_nullable(false),
+            numbered(APPENDED_AT, timestamp(TimeUnit::Microsecond), 2),
+            numbered(REST, DataType::Utf8, 6),
+            numbered(EXACT, DataType::Utf8, 7),
+            numbered(RAW, DataType::Binary, 8),
+        ];
+        fields.extend(self.has_types.then(|| numbered(TYPE, DataType::Int64, 9)));
+        fields
+    }
+}
+
+impl Node {
+    /// Returns the fields of a struct in their order, and then their twins.
+    pub(super) fn own_fields(&self, view: View) -> Vec<Field> {
+        let twins = self.fields.iter().filter(|field| view == View::File && field.items().has_twin);
+        let twins = twins.map(|field| field.twin().with_name(format!("_twin_{}", field.id + 1)));
+        self.fields.iter().map(|field| field.field(view)).chain(twins).collect()
+    }
+
+    fn field(&self, view: View) -> Field {
+        let of = match (self.kind, self.fields.first()) {
+            (Kind::List, Some(items)) => DataType::List(Arc::new(items.field(view))),
+            (Kind::Struct | Kind::List, _) => DataType::Struct(self.own_fields(view).into()),
+            (Kind::Json | Kind::Text, _) => DataType::Utf8,
+            (Kind::Bool, _) => DataType::Boolean,
+            (Kind::Long, _) => DataType::Int64,
+            (Kind::Double, _) => DataType::Float64,
+            (Kind::Decimal(digits, scale), _) => DataType::Decimal128(digits, scale.cast_signed()),
+            (Kind::Date, _) => DataType::Date32,
+            (Kind::Time, _) => timestamp(TimeUnit::Microsecond),
+            (Kind::LocalTime, _) => DataType::Timestamp(TimeUnit::Microsecond, None),
+        };
+        numbered(&self.name, of, self.shown_id())
+    }
+
+    /// Returns the field that it will be when it is widened.
+    fn twin(&self) -> Field {
+        let of =
+            self.fields.first().map_or(DataType::Float64, |items| DataType::List(Arc::new(items.twin())));
+        numbered(&self.name, of, self.id + 1)
+    }
+}
+
+fn numbered(name: &str, of: DataType, id: u32) -> Field {
+    let id = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())]);
+    Field::new(name, of, true).with_metadata(id)
+}
+
+/// Returns the field id of a column.
+pub(crate) fn id_of(field: &Field) -> Option<u32> {
+    field.metadata().get(PARQUET_FIELD_ID_META_KEY)?.parse().ok()
+}

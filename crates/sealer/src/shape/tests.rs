@@ -1,0 +1,225 @@
+use arrow_array::RecordBatch;
+use arrow_array::cast::AsArray;
+use arrow_select::concat::concat_batches;
+use host::sim::Random;
+use rtrans::{RecordRef, TransId, TypeNo};
+
+use super::*;
+use crate::shape::document::parse;
+use crate::values::json::Json;
+
+/// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
+fn fold(shape: Shape, records: &[String], cuts: &mut dyn FnMut() -> bool) -> (Shape, RecordBatch) {
+    let (mut rows, mut batches) = (Rows::new(shape), Vec::new());
+    for (id, bytes) in (1..).zip(records) {
+        let id = TransId::new(id).unwrap();
+        rows.add(RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: bytes.as_bytes() });
+        if cuts() {
+            batches.push(rows.take().unwrap());
+            rows = Rows::new(Shape::decode(&rows.into_shape().encode()).unwrap());
+        }
+    }
+    batches.push(rows.take().unwrap());
+    let shape = rows.into_shape();
+    let schema = shape.file_schema();
+    let batches: Vec<_> = batches.iter().map(|batch| conform(batch, &schema).unwrap()).collect();
+    (shape, concat_batches(&schema, &batches).unwrap())
+}
+
+fn table(records: &[&str]) -> (Shape, RecordBatch) {
+    fold(Shape::new(&[]), &records.iter().map(|record| (*record).to_owned()).collect::<Vec<_>>(), &mut || {
+        false
+    })
+}
+
+fn rebuilt(shape: &Shape, rows: &RecordBatch) -> Vec<String> {
+    let records = Rebuilder::new(shape, rows).unwrap().records().unwrap();
+    records.into_iter().map(|record| String::from_utf8(record.bytes).unwrap()).collect()
+}
+
+fn types(shape: &Shape) -> String {
+    shape
+        .columns()
+        .iter()
+        .map(|column| format!("{}:{}", column.name, column.kind))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn texts<'a>(rows: &'a RecordBatch, name: &str) -> Vec<Option<&'a str>> {
+    rows.column_by_name(name).unwrap().as_string::<i32>().iter().collect()
+}
+
+/// Returns one spelling for all records with the same values. It shares no arithmetic with the rule.
+fn canonical(record: &str) -> String {
+    fn of(value: &Json<'_>) -> String {
+        match value {
+            Json::Whole(_) | Json::Decimal(_) => {
+                let text = value.to_string().to_lowercase();
+                let (mantissa, power) = text.split_once('e').unwrap_or((&text, "0"));
+                let (whole, fraction) =
+                    mantissa.trim_start_matches('-').split_once('.').unwrap_or((mantissa, ""));
+                let all = format!("{}{fraction}", whole.trim_start_matches('-'));
+                let zeros = all.len() - all.trim_end_matches('0').len();
+                let power =
+                    power.parse::<isize>().unwrap() + zeros.cast_signed() - fraction.len().cast_signed();
+                match all.trim_matches('0') {
+                    "" => "0".to_owned(),
+                    digits => format!("{}{digits}e{power}", if text.starts_with('-') { "-" } else { "" }),
+                }
+            }
+            Json::List(items) => format!("[{}]", items.iter().map(of).collect::<Vec<_>>().join(",")),
+            Json::Map(entries) => {
+                let mut entries: Vec<_> =
+                    entries.iter().map(|(key, item)| format!("{key:?}:{}", of(item))).collect();
+                entries.sort();
+                format!("{{{}}}", entries.join(","))
+            }
+            other => other.to_string(),
+        }
+    }
+    parse(record.as_bytes()).filter(|(_, is_odd)| !is_odd).map_or(record.to_owned(), |(value, _)| of(&value))
+}
+
+const KEYS: [&str; 12] = ["a", "A", "b", "id", "at", "time_ms", "a.b", "_rest", "2024", "", "é", "[]"];
+const VALUES: &str = r#"null [] {} [null] true 0 -0 1 -7 2.0 1.5 1.50 0.1 1e2 1E-7 1e400 1e-400 5e-324 NaN
+    0.1234567890123456789 0.30000000000000004 9007199254740992 9007199254740993 -9223372036854775808
+    18446744073709551616 100000000000000000000000000000000000000001 1714564800 1714564800.25 1714564800123
+    1714564800123456789 "" "a" "2.5" "007" "1e3" "\"\n" "2024-05-01" "2024-02-30" "2024-05-01T12:00:00Z"
+    "2024-05-01T12:00:00" "1969-12-31T23:59:59.5-00:00" "2024-05-01T14:00:00.123456789+02:00"
+    "2024-05-01T14:00:00.123456000+0200" "0001-01-01T00:00:00+01:00" "9999-12-31T23:59:59.999999Z""#;
+
+fn pick<'a>(random: &mut Random, all: &[&'a str]) -> &'a str {
+    all[usize::try_from(random.below(all.len() as u64)).unwrap()]
+}
+
+fn random_value(random: &mut Random, values: &[&str], depth: u64) -> String {
+    let count = random.below(4);
+    match random.below(4 + depth) {
+        _ if depth == 0 && random.below(20) > 0 => random_object(random, values, 4, 1),
+        0 => random_object(random, values, count, depth + 1),
+        1 => {
+            let items: Vec<_> = (0..count).map(|_| random_value(random, values, depth + 1)).collect();
+            format!("[{}]", items.join(","))
+        }
+        _ => pick(random, values).to_owned(),
+    }
+}
+
+fn random_object(random: &mut Random, values: &[&str], count: u64, depth: u64) -> String {
+    let entry = |_| format!("\"{}\":{}", pick(random, &KEYS), random_value(random, values, depth));
+    format!("{{{}}}", (0..count).map(entry).collect::<Vec<_>>().join(","))
+}
+
+#[test]
+fn random_records_come_back_from_their_rows_whatever_the_cuts_and_the_pins() {
+    let (all, mut widenings): (Vec<&str>, usize) = (VALUES.split_whitespace().collect(), 0);
+    for seed in 0..400 {
+        let mut random = Random::new(seed);
+        // With few values, more of them meet a column that takes them.
+        let values: Vec<&str> =
+            (0..2 + seed % 12).map(|_| pick(&mut random, &all)).chain(["3", "0.5"]).collect();
+        let records: Vec<_> = (0..30).map(|_| random_value(&mut random, &values, 0)).collect();
+        let expect_all = |shape: &Shape, rows: &RecordBatch| {
+            assert_eq!(rows.num_rows(), records.len(), "seed {seed}");
+            for (back, record) in rebuilt(shape, rows).iter().zip(&records) {
+                assert_eq!(canonical(back), canonical(record), "seed {seed}: {back} for {record}");
+            }
+        };
+        let (shape, rows) = fold(Shape::new(&[]), &records, &mut || false);
+        expect_all(&shape, &rows);
+        let cut = fold(Shape::new(&[]), &records, &mut || random.below(4) == 0);
+        assert!(cut == (shape.clone(), rows.clone()), "seed {seed}: the cuts matter");
+        let columns = shape.columns();
+        widenings += columns.iter().filter(|column| column.widened_at.is_some()).count();
+
+        let paths: Vec<&str> = columns.iter().map(|column| column.path.as_str()).chain(["2024"]).collect();
+        let kinds = ["text", "json", "bool", "long", "double", "decimal(20,2)", "date", "time", "local_time"];
+        let mut pinned = shape.clone();
+        pinned.pin(&Pin::new(pick(&mut random, &paths), pick(&mut random, &kinds)).unwrap());
+        let (pinned, rows) = fold(pinned, &rebuilt(&shape, &rows), &mut || random.below(8) == 0);
+        expect_all(&pinned, &rows);
+    }
+    assert!(widenings > 50, "only {widenings} columns were widened");
+}
+
+#[test]
+fn the_first_real_value_chooses_the_type() {
+    let (shape, _) = table(&[
+        r#"{"n":null,"x":[],"s":{}}"#,
+        r#"{"n":1,"x":1.0,"s":"1","b":true,"h":9007199254740993,"d":"2024-05-01","l":"2024-05-01 12:00:00"}"#,
+        r#"{"t":"2024-05-01T12:00:00Z","createdAt":1714564800000,"time_us":1714564800000000,"uptime":1714564800}"#,
+        r#"{"u":{"tags":["a"]},"stock":{"10442":3}}"#,
+    ]);
+    let expected = "n:long x:double s:text b:bool h:decimal(38,0) d:date l:local_time t:time createdAt:time \
+                    time_us:time uptime:long u:struct u.tags:list u.tags[]:text stock:json";
+    assert_eq!(types(&shape), expected);
+}
+
+#[test]
+fn a_fraction_widens_a_long_unless_it_is_an_id_or_has_had_a_large_number() {
+    let (shape, rows) = table(&[
+        r#"{"p":1,"user_id":1,"h":1,"xs":[1],"w":1}"#,
+        r#"{"h":9007199254740993,"w":2.0}"#,
+        r#"{"p":0.5,"user_id":0.5,"h":0.5,"xs":[0.5]}"#,
+    ]);
+    assert_eq!(types(&shape), "p:double user_id:long h:long xs:list xs[]:double w:long");
+    assert_eq!(texts(&rows, "_rest"), [None, None, Some(r#"{"user_id":0.5,"h":0.5}"#)]);
+    assert_eq!(shape.columns()[0].widened_at, Some(3));
+}
+
+#[test]
+fn a_misfit_costs_its_cell_and_is_counted_with_the_pin_that_mends_it() {
+    let (shape, rows) =
+        table(&[r#"{"p":1,"xs":[1]}"#, r#"{"p":"n/a","xs":[2,"x"]}"#, r#"{"p":"2"}"#, "7", "no"]);
+    assert_eq!(texts(&rows, "_rest"), [None, Some(r#"{"p":"n/a","xs":{"1":"x"}}"#), None, Some("7"), None]);
+    assert_eq!(texts(&rows, "_exact"), [None, None, Some(r#"{"p":"2"}"#), None, None]);
+    let price = &shape.columns()[0];
+    assert_eq!(
+        (price.misfits, price.first_misfit, price.mend, price.conversions),
+        (1, Some(2), Some(Kind::Text), 1)
+    );
+    assert_eq!((shape.misfits(), shape.notes().len()), (4, 2));
+}
+
+#[test]
+fn the_first_key_keeps_a_name() {
+    let (shape, _) = table(&[r#"{"e":1,"E":1,"a.b":1,"a b":1,"@type":1,"_rest":1,"_twin_21":1,"%":1}"#]);
+    let names: Vec<_> = shape.columns().into_iter().map(|column| column.name).collect();
+    assert_eq!(names, ["e", "E_2", "a_b", "a_b_2", "type", "_rest_2", "twin_21", "column"]);
+    assert_eq!(shape.with_keys(Pin::new("a_b", "text").unwrap()).path(), r#""a.b""#);
+}
+
+#[test]
+fn keys_without_end_stop_at_the_limits_and_a_key_at_the_top_still_gets_its_column() {
+    let word =
+        |number: usize| number.to_string().bytes().map(|digit| char::from(digit + 49)).collect::<String>();
+    let mut records: Vec<_> =
+        (0..3000).map(|n| format!(r#"{{"m{}":{{"{}":1}}}}"#, word(n % 10), word(n))).collect();
+    records.push(r#"{"late":1}"#.to_owned());
+    let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
+    assert_eq!((shape.root.leaves(), shape.columns().last().unwrap().name.as_str()), (801, "late"));
+    let records: Vec<_> = (0..1100).map(|n| format!(r#"{{"{}":1}}"#, word(n))).collect();
+    let (shape, rows) = fold(Shape::new(&[]), &records, &mut || false);
+    assert_eq!((shape.root.leaves(), rebuilt(&shape, &rows)), (1000, records));
+}
+
+#[test]
+fn a_list_of_too_many_objects_stays_json() {
+    let long = format!(r#"{{"xs":[{}{{"a":1}}]}}"#, "{},".repeat(1 << 16));
+    assert_eq!(types(&table(&[&long]).0), "xs:json");
+    let (shape, rows) = table(&[r#"{"xs":[{"a":1}]}"#, &long]);
+    assert_eq!((shape.misfits(), &rebuilt(&shape, &rows)[1]), (1, &long));
+}
+
+#[test]
+fn a_path_reads_as_it_is_written() {
+    for path in ["a", "a.b[][].c", r#""a.b".c"#, r#""""#, "a b"] {
+        assert_eq!(Pin::new(path, "TEXT").unwrap().path(), path);
+    }
+    for (path, kind) in
+        [("", "text"), ("a..b", "text"), ("a[0]", "text"), ("a", "list"), ("a", "decimal(39,0)")]
+    {
+        assert!(Pin::new(path, kind).is_err(), "{path} {kind}");
+    }
+}

@@ -1,0 +1,202 @@
+//! `Shape`: the columns that the records so far have made, and what did not fit them. Each chunk stores it as it was
+//! after its last record.
+
+use serde::{Deserialize, Serialize};
+
+use crate::shape::kind::Kind;
+use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::time::Form;
+
+/// The version of the rule. A store keeps the one that it began with, because its rows are rebuilt by it.
+const RULE: u32 = 1;
+
+/// The most columns with values. From the lower number on, only keys at the top get one.
+pub(super) const LEAVES_MAX: usize = 1000;
+pub(super) const NESTED_LEAVES_MAX: usize = 800;
+/// The most fields of a nested object.
+pub(super) const FIELDS_MAX: usize = 128;
+/// The most levels. A list counts as one.
+pub(super) const DEPTH_MAX: usize = 8;
+
+/// Field ids up to this one are for system columns.
+const SYSTEM_ID_MAX: u32 = 18;
+
+/// The columns that the records so far have made, and what did not fit them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Shape {
+    rule: u32,
+    /// Grows with each change of the columns.
+    pub(super) changes: u32,
+    pub(super) last_id: u32,
+    pub(super) pins: Vec<Pin>,
+    /// Whether a record had another type than 0, so that the table has `_type`.
+    pub(super) has_types: bool,
+    /// The records that are no JSON.
+    pub(super) unread: Count,
+    /// Its misfits are the records that are no objects.
+    pub(super) root: Node,
+}
+
+/// A column.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Node {
+    /// It is even. The next one belongs to its twin.
+    pub(super) id: u32,
+    pub(super) key: String,
+    pub(super) name: String,
+    #[serde(rename = "type")]
+    pub(super) kind: Kind,
+    /// The record that made it.
+    pub(super) since: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) form: Option<Form<'static>>,
+    /// Files also have this long as a double, so that it can be widened without rewriting them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_twin: bool,
+    /// The record from which on the name means the twin.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) widened_at: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) tally: Tally,
+    /// A list has exactly one, and a struct below the root at least one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) fields: Vec<Node>,
+}
+
+/// The values of a column that did not simply go into their cells.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Tally {
+    pub(super) misfits: Count,
+    /// The type that would have taken all misfits.
+    pub(super) mend: Option<Kind>,
+    pub(super) conversions: u64,
+    /// The values in a struct whose keys got no column.
+    pub(super) refused: Count,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Count {
+    pub(super) times: u64,
+    pub(super) first: Option<u64>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Shape {
+    /// Returns the shape of a table without records.
+    pub(crate) fn new(pins: &[Pin]) -> Shape {
+        Shape {
+            rule: RULE,
+            changes: 0,
+            last_id: SYSTEM_ID_MAX,
+            pins: pins.to_vec(),
+            has_types: false,
+            unread: Count::default(),
+            root: Node::new(0, ("", String::new()), Kind::Struct, 0),
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, String> {
+        #[derive(Deserialize)]
+        struct Version {
+            rule: u32,
+        }
+        let wrong = |error: serde_json::Error| format!("no shape of a table: {error}");
+        match serde_json::from_slice(bytes).map_err(wrong)? {
+            Version { rule: RULE } => serde_json::from_slice(bytes).map_err(wrong),
+            Version { rule } => Err(format!("it follows rule {rule}, and this program knows rule {RULE}")),
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = serde_json::to_vec(self).expect("numbers, texts and lists become JSON");
+        bytes.push(b'\n');
+        bytes
+    }
+
+    /// Returns the types that people have chosen.
+    pub fn pins(&self) -> &[Pin] {
+        &self.pins
+    }
+
+    /// Returns a pin with keys in the places where it has the names of columns, as SQL shows them.
+    pub fn with_keys(&self, mut pin: Pin) -> Pin {
+        let mut fields = self.root.fields.as_slice();
+        for step in &mut pin.path {
+            let by_name = || fields.iter().find(|field| field.name == *step && field.key != ITEMS);
+            let Some(field) = fields.iter().find(|field| field.key == *step).or_else(by_name) else { break };
+            step.clone_from(&field.key);
+            fields = &field.fields;
+        }
+        pin
+    }
+
+    /// Takes a pin. Returns whether that concerns the rows so far, which then have to be made again, beginning with
+    /// [`Shape::forget_counts`]. Every name stays.
+    pub(crate) fn pin(&mut self, pin: &Pin) -> bool {
+        self.pins.retain(|known| known.path != pin.path);
+        self.pins.push(pin.clone());
+        let mut node = &mut self.root;
+        for step in &pin.path {
+            // The key may be among those that got no column.
+            let has_refused = node.tally.refused.times > 0;
+            let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
+                return has_refused;
+            };
+            node = field;
+        }
+        if node.kind == pin.kind {
+            // Files need not have a twin that is never shown.
+            node.has_twin = false;
+            return false;
+        }
+        (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
+        let names = (node.key.as_str(), node.name.clone());
+        *node = Node { form: node.form.clone(), ..Node::new(self.last_id, names, pin.kind, node.since) };
+        true
+    }
+
+    /// Sets all counts to zero, before the same records are added again.
+    pub(crate) fn forget_counts(&mut self) {
+        fn forget(node: &mut Node) {
+            node.tally = Tally::default();
+            node.fields.iter_mut().for_each(forget);
+        }
+        self.unread = Count::default();
+        forget(&mut self.root);
+    }
+}
+
+impl Node {
+    pub(super) fn new(id: u32, (key, name): (&str, String), kind: Kind, since: u64) -> Node {
+        let (form, has_twin, widened_at, tally, fields) = Default::default();
+        Node { id, key: key.to_owned(), name, kind, since, form, has_twin, widened_at, tally, fields }
+    }
+
+    /// Returns the column with the values of a list, or of a list of lists. Any other column returns itself.
+    pub(super) fn items(&self) -> &Node {
+        self.fields.first().filter(|_| self.kind == Kind::List).map_or(self, Node::items)
+    }
+
+    /// Returns the field id that its name stands for. A list follows its items.
+    pub(super) fn shown_id(&self) -> u32 {
+        self.id + u32::from(self.items().widened_at.is_some())
+    }
+
+    pub(super) fn leaves(&self) -> usize {
+        if self.kind.is_nested() { self.fields.iter().map(Node::leaves).sum() } else { 1 }
+    }
+}
+
+impl Count {
+    pub(super) fn add(&mut self, record: u64) {
+        self.times += 1;
+        self.first.get_or_insert(record);
+    }
+}

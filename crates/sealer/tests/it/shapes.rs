@@ -1,0 +1,135 @@
+//! Tests a table that shapes itself in a store: over chunks, compactions, pins and failures.
+
+use rtrans::{Log, TypeNo};
+use sealer::{Compaction, Dataset, Depth, Error, LiveTables, Plan, Scratch, SealedTables, audit, compact};
+use serde_json::{Value, json};
+
+use crate::world::{World, Wrong, plan, plan_with, records};
+
+fn auto(cut: u64, pins: &str) -> Plan {
+    let table = format!("[[table]]\nfile = 'records.parquet'\ncolumns = 'auto'\npins = {{ {pins} }}\n");
+    plan_with(&format!("cut = {{ records = {cut} }}"), &table)
+}
+
+fn orders() -> Vec<Value> {
+    vec![
+        json!({"price": 1, "zip": 10115, "items": [{"n": 1}]}),
+        json!({"price": 2, "zip": "D-80331"}),
+        json!({"price": 1.5, "coupon": "SPRING", "items": [{"n": 0.5, "sku": "a"}]}),
+        json!({"price": "n/a", "user": {"id": 7}}),
+        json!({"price": 4, "zip": 20095}),
+        json!([1, 2]),
+    ]
+}
+
+fn with_orders(seed: u64) -> (World, Log) {
+    let world = World::new(seed);
+    let log = world.log();
+    for (order, type_no) in orders().iter().zip([0, 0, 0, 0, 5, 0]) {
+        log.append(TypeNo(type_no), order.to_string().as_bytes()).unwrap();
+    }
+    (world, log)
+}
+
+fn stored(world: &World) -> Vec<Value> {
+    let all = records(&world.read(&auto(1, ""), None, 0..u64::MAX));
+    all.iter().map(|(_, _, bytes)| serde_json::from_slice(bytes).unwrap()).collect()
+}
+
+fn table(world: &World) -> Dataset {
+    SealedTables::of(&world.memory.store()).look().unwrap()
+}
+
+fn zip(dataset: &Dataset) -> (String, u64) {
+    let column = dataset.shape().unwrap().columns().into_iter().find(|column| column.name == "zip").unwrap();
+    (column.kind.to_string(), column.misfits)
+}
+
+#[test]
+fn the_shape_and_the_records_are_the_same_unsealed_sealed_and_merged() {
+    let (world, log) = with_orders(1);
+    let (plan, store) = (auto(2, ""), world.memory.store());
+    let live = LiveTables::new(plan.clone(), &store, &Scratch::in_memory(1 << 20), &world.time.clock());
+    let unsealed = live.snapshot(log.reader()).unwrap();
+    // Each chunk has a sealer of its own, which knows only what the store says.
+    (0..3).for_each(|_| drop(world.sealer(&plan, &log).step().unwrap()));
+    assert_eq!((table(&world).chunks().len(), table(&world).shape()), (3, unsealed.shape()));
+    assert_eq!(stored(&world), orders());
+    compact(&plan, &store, Compaction { bytes_max: u64::MAX, chunks_min: 2 }).unwrap();
+    assert_eq!((table(&world).chunks().len(), table(&world).shape()), (1, unsealed.shape()));
+    assert_eq!(stored(&world), orders());
+    assert_eq!(records(&world.read(&plan, None, 4..5))[0].1, 5, "a record keeps its type");
+    assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
+}
+
+#[test]
+fn a_key_that_comes_after_thousands_of_rows_of_a_chunk_gets_its_column() {
+    let world = World::new(2);
+    let (log, mut batch) = (world.log(), rtrans::Batch::new());
+    for _ in 0..9000 {
+        batch = batch.push(TypeNo(0), br#"{"n":1}"#);
+    }
+    log.append_batch(&batch.push(TypeNo(0), br#"{"n":0.5,"late":true}"#)).unwrap();
+    world.sealer(&auto(9001, ""), &log).step().unwrap();
+    let all = stored(&world);
+    assert_eq!((all.len(), &all[0], &all[9000]), (9001, &json!({"n": 1}), &json!({"n": 0.5, "late": true})));
+}
+
+#[test]
+fn a_pin_changes_the_whole_table_or_nothing_wherever_the_store_fails() {
+    let (mut has_failed_halfway, pinned) = (false, auto(2, "zip = 'text'"));
+    for calls in 0.. {
+        let (world, log) = with_orders(3);
+        world.sealer(&auto(2, ""), &log).seal_all().unwrap();
+        let before = table(&world);
+        world.memory.go_wrong(calls, Wrong::Off);
+        let is_done = world.sealer(&pinned, &log).step().is_ok();
+        world.memory.heal();
+        let between = table(&world);
+        if zip(&between) == ("long".to_owned(), 1) {
+            assert_eq!(between.chunks(), before.chunks(), "after {calls} calls");
+            has_failed_halfway |= world.memory.store().manifest(4).unwrap().is_some();
+        } else {
+            assert!(
+                between.chunks().iter().all(|chunk| !before.chunks().contains(chunk)),
+                "after {calls} calls"
+            );
+        }
+        world.sealer(&pinned, &log).step().unwrap();
+        assert_eq!(
+            (zip(&table(&world)), stored(&world)),
+            (("text".to_owned(), 0), orders()),
+            "after {calls} calls"
+        );
+        if is_done {
+            break;
+        }
+    }
+    assert!(has_failed_halfway);
+}
+
+#[test]
+fn a_pin_for_a_key_that_has_not_come_rewrites_no_row_and_binds_later_sealers() {
+    let (world, log) = with_orders(4);
+    world.sealer(&auto(2, ""), &log).seal_all().unwrap();
+    let rows = |dataset: Dataset| {
+        dataset.chunks().iter().map(|chunk| chunk.files["records.parquet"].clone()).collect()
+    };
+    let before: Vec<_> = rows(table(&world));
+    world.sealer(&auto(2, "tax = 'decimal(9,2)'"), &log).step().unwrap();
+    assert_eq!(rows(table(&world)), before);
+    log.append(TypeNo(0), br#"{"tax":1}"#).unwrap();
+    world.sealer(&auto(1, ""), &log).step().unwrap();
+    assert_eq!(table(&world).shape().unwrap().columns().pop().unwrap().kind.to_string(), "decimal(9,2)");
+}
+
+#[test]
+fn a_store_keeps_the_kind_of_columns_that_it_began_with() {
+    let plans = [auto(2, ""), plan("cut = { records = 2 }")];
+    for (first, second) in [(&plans[0], &plans[1]), (&plans[1], &plans[0])] {
+        let (world, log) = with_orders(5);
+        world.sealer(first, &log).step().unwrap();
+        let refused = world.sealer(second, &log).step();
+        assert!(matches!(&refused, Err(Error::Plan { key, .. }) if key == "table.columns"), "{refused:?}");
+    }
+}
