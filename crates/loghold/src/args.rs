@@ -174,7 +174,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
         interval: Duration,
     },
-    /// Serve buckets and logs to SQL engines, and keep what they read on the local disk
+    /// Take records into named streams, and serve them and buckets to SQL engines
     #[command(after_help = serve::SERVE_HELP)]
     Serve(serve::ServeArguments),
     /// Show the settings of `serve`

@@ -156,6 +156,14 @@ impl From<streams::Error> for Failure {
             Stream::Log(error) => error.clone().into(),
             Stream::Tables(error) => error.clone().into(),
             Stream::Invalid(_) | Stream::TooLarge(_) | Stream::Unplanned { .. } => failure(Exit::Usage),
+            Stream::NoStream(_) => failure(Exit::NotFound).hint("`loghold streams` lists them"),
+            Stream::NameTaken(_) => failure(Exit::Error)
+                .hint("tables ignore upper and lower case, and have _ for . and -: choose a name that differs in more"),
+            Stream::TooManyStreams(_) => {
+                failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
+            }
+            Stream::Claimed(_) => failure(Exit::Locked),
+            Stream::Later(_) | Stream::Disk(_) => failure(Exit::Error),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
             Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
             Stream::OldId(_) => failure(Exit::Error)

@@ -12,18 +12,21 @@ pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
 /// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
 /// code, it is [`Exit::Error`].
-pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 27] = [
+pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 30] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
     ("no_scope", 403, None, "The token does not allow this"),
     ("other_host", 403, None, "The request was meant for another host"),
     ("other_origin", 403, None, "The request comes from a web page of another address"),
+    ("too_many_streams", 403, None, "The server makes no more streams"),
     ("not_found", 404, Some(Exit::NotFound), "Not found"),
     ("no_log", 404, None, "This server has no log"),
+    ("no_stream", 404, Some(Exit::NotFound), "There is no such stream"),
     ("no_fleet", 404, None, "This server is not part of a fleet"),
     ("no_method", 405, None, "The path does not support this method"),
     ("too_slow", 408, None, "The request did not arrive in time"),
     ("conflict", 409, None, "The log is not in the expected state"),
+    ("name_taken", 409, None, "Another stream has the table of this name"),
     ("incomplete", 409, Some(Exit::Incomplete), "A part of the data is not here"),
     ("locked", 409, Some(Exit::Locked), "Another process uses the data"),
     ("not_seen", 409, None, "A consumer has not seen all of the records"),

@@ -29,6 +29,8 @@ pub enum Concern {
     RelayStuck,
     /// A consumer has records to read, and does not move.
     ConsumerStuck,
+    /// Another daemon has taken the namespace of the named streams over.
+    NamespaceLost,
 }
 
 /// Something that needs a person.

@@ -47,9 +47,33 @@ pub enum Error {
     /// No dataset has this name.
     #[error("{0}")]
     NoDataset(String),
+    /// No stream has this name.
+    #[error("{0}")]
+    NoStream(String),
+    /// Another stream has the table that this name stands for.
+    #[error("{0}")]
+    NameTaken(String),
+    /// There are as many streams as there may be.
+    #[error("there are {0} streams, and the daemon makes no more")]
+    TooManyStreams(usize),
+    /// Another daemon has the directory or the namespace.
+    #[error("{0}")]
+    Claimed(String),
+    /// The same call may succeed later.
+    #[error("{0}")]
+    Later(String),
+    /// The directory of the streams cannot be read or written.
+    #[error("{0}")]
+    Disk(String),
     /// The work has panicked, or the program is ending.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
+}
+
+impl From<std::io::Error> for Error {
+    fn from(error: std::io::Error) -> Error {
+        Error::Disk(error.to_string())
+    }
 }
 
 /// Runs work that may wait for disks or stores in a thread of the runtime.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`Streams`] | the streams of a process by name, with one runtime and one budget of memory |
 //! | [`Stream`] | one log: [`Change`]s, [`Read`]s and its [`Condition`]s |
+//! | [`NamedStreams`] | the streams that producers make by sending to them, each with a table that shapes itself |
 //! | [`Output`] | the dataset that a plan makes of a stream: its snapshots, and its sealer |
 //! | [`Catalog`] | the tables of all streams and of all sealed stores, by name |
 //! | [`Error`] | why a call fails |
@@ -15,6 +16,7 @@ mod condition;
 mod error;
 mod file_check;
 mod log;
+mod named;
 mod output;
 mod progress;
 mod stream;
@@ -32,6 +34,9 @@ pub use log::read::{Read, Start};
 pub use log::record_ref::RecordRef;
 pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
+pub use named::{
+    Claimed, Figures, Identity, IfClaimed, NamedStream, NamedStreams, Rules, Site, parse_namespace, table_of,
+};
 pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
 pub use stream::{Stream, StreamSettings};
 pub use streams::Streams;

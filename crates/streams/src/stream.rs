@@ -84,6 +84,12 @@ impl Stream {
     /// Takes other settings, and reads the plans again. What has not changed goes on as it is. When this returns,
     /// each part that will read the log is a consumer of it, or no trim succeeds.
     pub fn configure(&self, settings: StreamSettings) {
+        self.take_settings(settings);
+        let _tried_before_each_trim = self.0.log.opened().map(|opened| self.register(&opened.reader));
+    }
+
+    /// Like [`Stream::configure`], but leaves the log alone until the next trim.
+    pub(crate) fn take_settings(&self, settings: StreamSettings) {
         let known = self.outputs();
         let output = |settings: OutputSettings| {
             let same = known.iter().find(|output| output.settings().name == settings.name).cloned();
@@ -98,8 +104,6 @@ impl Stream {
             (parts.configured, parts.keep) = (settings.keep.clone(), settings.keep);
         }
         (parts.outputs, parts.followers) = (outputs, settings.followers);
-        drop(parts);
-        let _tried_before_each_trim = self.0.log.opened().map(|opened| self.register(&opened.reader));
     }
 
     /// Returns where its log is.
@@ -134,7 +138,8 @@ impl Stream {
         }
     }
 
-    fn change_and_wait(&self, change: Change) -> Result<Changed, Error> {
+    /// Makes any change but an append.
+    pub(crate) fn change_and_wait(&self, change: Change) -> Result<Changed, Error> {
         let log = &self.0.log;
         match change {
             Change::Append(_) => return Err(Error::Interrupted),
@@ -272,7 +277,13 @@ impl Stream {
             let plan = output.known_plan()?;
             let sealer = self.state_of(&plan.consumer).ok()?.consumers.pop()?;
             let (records, waits) = (sealer.status.lag, sealer.waits.unwrap_or_default());
-            Some(Backlog { dataset: plan.dataset.clone(), records, waits, rejected: output.rejected() })
+            Some(Backlog {
+                dataset: plan.dataset.clone(),
+                records,
+                waits,
+                rejected: output.rejected(),
+                misfits: output.misfits(),
+            })
         };
         self.outputs().iter().filter_map(backlog).collect()
     }

@@ -117,6 +117,10 @@ impl Streams {
         self.all().iter().flat_map(|(_, stream)| stream.health()).collect()
     }
 
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.0.runtime
+    }
+
     pub(crate) fn clock(&self) -> &Clock {
         &self.0.clock
     }

@@ -4,16 +4,22 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueHint};
+use clap::{ArgGroup, Args, Subcommand, ValueHint};
 use quantity::{parse_bytes, parse_duration};
 use url::Url;
 
 use crate::args::dir::dir;
 use crate::args::log::KEEP_HELP;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::Keep;
+use streams::{Keep, parse_namespace};
 
 pub(crate) const SERVE_HELP: &str = "\
+With DIR, the first record that is sent to a name makes a stream and its table:
+
+  loghold serve ./data &
+  curl -d '{\"id\":7,\"total\":19.99}' localhost:9700/v1/streams/orders/records
+  loghold sql 'SELECT count(*), sum(total) FROM orders'
+
 A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \
 reads it with the credentials of its environment. Engines need none:
 
@@ -51,7 +57,27 @@ pub(crate) enum ConfigCommand {
 }
 
 #[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("logs").args(["dir", "log"]).multiple(true)))]
+#[command(group(ArgGroup::new("operators").args(["dir", "http"]).multiple(true)))]
 pub(crate) struct ServeArguments {
+    /// Keep named streams in this directory, which is made if necessary
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    pub(crate) dir: Option<PathBuf>,
+    /// Put the tables of the streams here, such as s3://bucket/prefix [default: below DIR, or as at the first start]
+    #[arg(long, value_name = "URL", env = "LOGHOLD_STREAMS_STORE", value_parser = parse_store)]
+    pub(crate) store: Option<Url>,
+    /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) seal_after: Option<Duration>,
+    /// The namespace of the tables; each daemon of a store has its own [default: default, or as at the first start]
+    #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
+    pub(crate) namespace: Option<String>,
+    /// Take the namespace from a machine that is lost, and continue its tables
+    #[arg(long)]
+    pub(crate) take_over: bool,
+    /// Make at most this many streams [default: 1000]
+    #[arg(help_heading = ADVANCED, long, value_name = "COUNT")]
+    pub(crate) streams_max: Option<usize>,
     /// Read more settings from this TOML file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
@@ -71,14 +97,16 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_KEYS")]
     pub(crate) keys: Option<PathBuf>,
-    #[arg(help = "The address for operators: a page, metrics, probes, and an API for logs and chunks")]
+    #[arg(
+        help = "The address for producers and operators: the API, a page, metrics and probes [default with DIR: 127.0.0.1:9700]"
+    )]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_HTTP", value_parser = parse_address)]
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS)]
     #[arg(
         help = "Require a token of this file at --http; scopes may follow it: append, read, administer [default: any client on this machine may connect]"
     )]
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "http", env = "LOGHOLD_HTTP_TOKEN_FILE")]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
     /// Print messages as JSON, one object per line
     #[arg(help_heading = ADVANCED)]
@@ -101,7 +129,7 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
     pub(crate) log: Option<PathBuf>,
     #[arg(help = KEEP_HELP, help_heading = ADVANCED)]
-    #[arg(long, value_name = "BOUND", value_parser = Keep::parse, requires = "log")]
+    #[arg(long, value_name = "BOUND", value_parser = Keep::parse, requires = "logs")]
     pub(crate) keep: Vec<Keep>,
     /// Keep a share of the chunks of this store, as `fleet join` does
     #[arg(long, value_name = "URL", value_parser = parse_store, env = "LOGHOLD_FLEET")]

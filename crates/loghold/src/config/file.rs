@@ -19,6 +19,11 @@ use crate::mirror::parse_mirror;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct File {
+    pub(super) dir: Option<Text>,
+    pub(super) store: Option<Text>,
+    pub(super) seal_after: Option<Text>,
+    pub(super) namespace: Option<Text>,
+    pub(super) streams_max: Option<Text>,
     pub(super) bucket: Several<Text>,
     pub(super) s3: Option<Text>,
     pub(super) source: Option<Text>,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
 use quantity::{parse_bytes, parse_duration};
-use streams::Keep;
+use streams::{Keep, parse_namespace};
 use toml::Table;
 
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
@@ -104,6 +104,11 @@ fn complete(
     let table = file::parse(text)?;
     let (file, of_all): (File, Global) = read_table(&table)?;
     of_all.complete(over, global)?;
+    over.one("dir", &mut serve.dir, file.dir, parse_dir)?;
+    over.one("store", &mut serve.store, file.store, parse_store)?;
+    over.one("seal-after", &mut serve.seal_after, file.seal_after, parse_duration)?;
+    over.one("namespace", &mut serve.namespace, file.namespace, parse_namespace)?;
+    over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     over.all("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;
     over.one("s3", &mut serve.s3, file.s3, parse_address)?;
     over.one("source", &mut serve.source, file.source, parse_endpoint)?;
@@ -120,9 +125,9 @@ fn complete(
     over.one("cache-size", &mut serve.cache_size, file.cache_size, parse_bytes)?;
     over.one("stale-max", &mut serve.stale_max, file.stale_max, parse_duration)?;
     let needs = [
-        ("http-token needs http", serve.http_token.is_some() && serve.http.is_none()),
+        ("http-token needs http", serve.http_token.is_some() && serve.http.is_none() && serve.dir.is_none()),
         ("tls-cert and tls-key need each other", serve.tls_cert.is_some() != serve.tls_key.is_some()),
-        ("keep needs log", !serve.keep.is_empty() && serve.log.is_none()),
+        ("keep needs log", !serve.keep.is_empty() && serve.log.is_none() && serve.dir.is_none()),
     ];
     if let Some((what, _)) = needs.into_iter().find(|(_, is_missing)| *is_missing) {
         return Err(what.to_owned());

@@ -15,7 +15,8 @@ use crate::settings::{DATA_DIR_VARIABLE, Settings};
 const HEADINGS: [&str; 3] = ["SETTING", "VALUE", "FROM"];
 
 /// Options that only concern one run, or name the file itself. They cannot be in the file.
-pub(super) const OF_THE_RUN: [&str; 6] = ["config", "output", "json", "color", "help", "version"];
+pub(super) const OF_THE_RUN: [&str; 7] =
+    ["take-over", "config", "output", "json", "color", "help", "version"];
 
 /// A setting, and where it comes from. Its fields are an interface.
 #[derive(Debug, Serialize, PartialEq, Eq)]
@@ -44,7 +45,8 @@ pub(super) fn options() -> Vec<Arg> {
 
 fn settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Setting> {
     let setting = |arg: &Arg| {
-        let (name, id) = (arg.get_long().filter(|name| !OF_THE_RUN.contains(name))?, arg.get_id().as_str());
+        let id = arg.get_id().as_str();
+        let name = Some(arg.get_long().unwrap_or(id)).filter(|name| !OF_THE_RUN.contains(name))?;
         let in_file =
             config.table.get(name).filter(|_| !is_given(serve, name)).map(typed).unwrap_or_default();
         if !in_file.is_empty() {

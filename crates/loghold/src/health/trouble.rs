@@ -15,7 +15,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 30] = [
+pub(crate) const CODES: [(&str, &str); 31] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -38,6 +38,7 @@ pub(crate) const CODES: [(&str, &str); 30] = [
     ("files_missing", PAGE),
     ("relay_stuck", PAGE),
     ("consumer_stuck", TICKET),
+    ("namespace_lost", PAGE),
     ("follower_stuck", PAGE),
     ("settings_refused", TICKET),
     ("certificate_ends", TICKET),
@@ -104,6 +105,10 @@ impl From<Condition> for Trouble {
             Concern::FilesMissing => {
                 ("files_missing", "put them back from a backup; `loghold store check` names all of them")
             }
+            Concern::NamespaceLost => (
+                "namespace_lost",
+                "send the producers to the other daemon; `loghold log read` gets the unsealed records out of the logs here",
+            ),
             Concern::RelayStuck => {
                 ("relay_stuck", "keep `loghold log relay` running, and look at its servers")
             }

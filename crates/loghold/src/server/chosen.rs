@@ -8,10 +8,11 @@ use streams::path_in;
 use url::Url;
 
 use crate::args::serve::{BucketArgument, ServeArguments};
-use crate::args::{self, Command};
+use crate::args::{self, Arguments, Command};
 use crate::commands::sealing::{log_of_environment, read_plan};
 use crate::config::{self, Config};
 use crate::exit::{Failure, Outcome};
+use crate::server::named::Location;
 use crate::settings::Settings;
 
 /// All settings of the daemon at one moment.
@@ -22,16 +23,19 @@ pub(super) struct Chosen {
     pub(super) config: Config,
     /// The plan of `--plan`, and its log.
     pub(super) served: Option<(Plan, PathBuf)>,
+    /// Where the named streams are.
+    pub(super) location: Option<Location>,
 }
 
 impl Chosen {
     /// Reads the settings as they are now, and checks what can be checked without a change.
     pub(super) fn read() -> Outcome<Chosen> {
         let (all, config) = config::completed(&args::command().get_matches())?;
-        let settings = Settings::resolve(&all.global, |name| std::env::var_os(name));
-        let Command::Serve(mut arguments) = all.command else {
+        let Arguments { command: Command::Serve(mut arguments), mut global } = all else {
             return Err(Failure::usage("the command line is none of `serve`"));
         };
+        let location = Location::read(&mut arguments, &mut global)?;
+        let settings = Settings::resolve(&global, |name| std::env::var_os(name));
         let mut served = None;
         if let Some(plan) = arguments.plan.as_deref().map(read_plan).transpose()? {
             let log = arguments.log.clone().or_else(log_of_environment);
@@ -47,12 +51,20 @@ impl Chosen {
         } else if let Some(log) = &arguments.log {
             Reader::open(log)?;
         }
-        settings.hold_options()?;
-        Ok(Chosen { arguments, settings, config, served })
+        settings.hold_options().map_err(|failure| match settings.data_dirs() {
+            [] => failure.hint("`loghold serve DIR` takes records into streams; to serve only buckets or a log, give --data-dir DIR, or set LOGHOLD_DATA_DIR"),
+            _ => failure,
+        })?;
+        Ok(Chosen { arguments, settings, config, served, location })
     }
 
     /// Fails if other settings cannot be served at the sockets that were opened for these.
     pub(super) fn expect_same_door(&self, newer: &Chosen) -> Outcome<()> {
+        if newer.location != self.location {
+            return Err(Failure::usage(
+                "another directory, store or namespace for the streams needs a restart",
+            ));
+        }
         let door = |of: &ServeArguments| {
             let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
             (of.s3, of.http, of.bucket.is_empty(), has)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use host::locked;
 use http_server::Server;
-use streams::{Catalog, Streams};
+use streams::{Catalog, NamedStreams, Streams};
 use tokio::sync::watch;
 
 use crate::health::trouble::Trouble;
@@ -29,6 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Daemon {
     pub(super) streams: Streams,
+    /// `None` without DIR.
+    pub(super) named: Option<NamedStreams>,
     pub(super) catalog: Catalog,
     pub(super) credentials: Credentials,
     pub(super) health: Health,
@@ -53,7 +55,7 @@ pub(super) struct Now {
 
 impl Daemon {
     pub(super) fn new(
-        streams: Streams,
+        (streams, named): (Streams, Option<NamedStreams>),
         catalog: Catalog,
         (credentials, engines_server): (Credentials, Server),
         now: Now,
@@ -61,6 +63,7 @@ impl Daemon {
         let (sender, running) = watch::channel(());
         Arc::new_cyclic(|own: &Weak<Daemon>| Daemon {
             streams,
+            named,
             catalog,
             credentials,
             health: Health::of(Weak::clone(own) as _),
@@ -125,6 +128,7 @@ impl Parts for Daemon {
         troubles.extend(certificate::trouble(*self.credentials.certificate_ends.borrow()));
         troubles.extend(now.engines.troubles());
         troubles.extend(self.streams.health().into_iter().chain(self.catalog.health()).map(Trouble::from));
+        troubles.extend(self.named.iter().flat_map(NamedStreams::health).map(Trouble::from));
         troubles.extend(self.jobs().iter().filter_map(|job| job.trouble()));
         troubles.extend(locked(&self.refused).as_ref().map(|why| {
             let what = format!("the daemon runs with its earlier settings: {why}");

@@ -8,6 +8,7 @@ mod chosen;
 mod daemon;
 mod http;
 mod jobs;
+mod named;
 mod operations;
 mod peers;
 mod plans;
@@ -142,6 +143,7 @@ fn say(daemon: &Daemon, http: Option<SocketAddr>) -> Outcome<()> {
     let served = arguments
         .bucket
         .iter()
+        .filter(|bucket| now.chosen.location.is_none() || bucket.name != named::BUCKET)
         .map(|bucket| Served { name: bucket.name.clone(), url: without_secrets(bucket.url.as_str()) });
     let [s3, http] = addresses.map(|address| Some(format!("{scheme}://{}", address?)));
     let serving = Serving { s3, http, buckets: served.collect() };
@@ -151,6 +153,15 @@ fn say(daemon: &Daemon, http: Option<SocketAddr>) -> Outcome<()> {
         let http = serving.http.clone().map(|address| ("operators", address));
         address.into_iter().chain(http).chain(buckets.map(|line| ("bucket", line))).collect()
     })?;
+    if let Some((named, http)) = daemon.named.as_ref().zip(serving.http.as_ref()) {
+        let site = named.site();
+        notes.say(&format!(
+            "send records to {http}/v1/streams/NAME/records, and query them with `loghold sql`; their Parquet goes to {}/{}; ^C stops",
+            without_secrets(site.store.url()),
+            site.namespace
+        ));
+        return Ok(());
+    }
     notes.say(match serving.s3 {
         Some(_) => "engines can read now; ^C stops (`loghold serve --help` has their settings)",
         None => "other commands can use this data directory; no bucket is served, as none is named; ^C stops",

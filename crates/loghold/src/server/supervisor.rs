@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_manager::away_dirs;
 use host::{Clock, Disk, locked};
 use sealer::Scratch;
-use streams::{Catalog, Streams, Task};
+use streams::{Catalog, NamedStreams, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -18,6 +18,7 @@ use crate::server::chosen::Chosen;
 use crate::server::daemon::{Daemon, Now};
 use crate::server::http::Http;
 use crate::server::jobs::{Job, JobState};
+use crate::server::named;
 use crate::server::operations::Operations;
 use crate::server::plans::Logs;
 use crate::server::s3::Front;
@@ -68,7 +69,15 @@ impl Supervisor {
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;
         let (scratch, names) = room_for_tables(&worker.first_dir);
         let streams = Streams::new(runtime, &scratch, &Clock::system());
-        let (catalog, server) = (Catalog::new(&streams, names), credentials.server());
+        let named =
+            chosen.location.as_ref().map(|own| own.open(&chosen.arguments, &chosen.settings, &streams));
+        let (named, server) = (named.transpose()?, credentials.server());
+        let catalog = match named.clone() {
+            Some(named) => {
+                Catalog::of_named(&streams, names, named, (named::BUCKET, chosen.arguments.stale_max))
+            }
+            None => Catalog::new(&streams, names),
+        };
         let front = Front::new(
             (&streams, &catalog),
             (&credentials, &server),
@@ -79,7 +88,7 @@ impl Supervisor {
         let logs = Logs::open(&chosen, &streams, &Logs::default());
         let engines = front.serve(buckets, logs.served.as_ref(), None);
         let now = Now { chosen, worker, engines, logs };
-        let daemon = Daemon::new(streams, catalog, (credentials, server), now);
+        let daemon = Daemon::new((streams, named), catalog, (credentials, server), now);
         let http = Http::new(&daemon, &front.rest);
         let mut supervisor = Supervisor {
             daemon,
@@ -161,6 +170,7 @@ impl Supervisor {
         if is_kept && options.limits != before.chosen.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
+        self.daemon.named.iter().for_each(|streams| streams.configure(&named::rules(&chosen.arguments)));
         let logs = Logs::open(&chosen, &self.daemon.streams, &before.logs);
         let engines = self.front.serve(buckets, logs.served.as_ref(), Some(&before.engines));
         self.daemon.replace(Now { chosen, worker, engines, logs });
@@ -216,6 +226,7 @@ impl Supervisor {
     pub(super) fn close(&mut self) {
         self.shells = None;
         self.daemon.streams.all().iter().for_each(|(name, _)| self.daemon.streams.close(name));
+        self.daemon.named.iter().for_each(NamedStreams::close);
         self.close_worker();
     }
 }

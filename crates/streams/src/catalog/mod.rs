@@ -1,19 +1,20 @@
-//! `Catalog`: the datasets that engines can read, by name. These are the outputs of the streams, and the sealed
-//! stores that are found in the buckets. A bucket or a store that fails affects only its own datasets.
+//! `Catalog`: the datasets that engines can read, by name. These are the tables of the named streams, the outputs of
+//! plans, and the sealed stores that are found in the buckets. A bucket or a store that fails affects only its own datasets.
 
 mod bucket;
 mod names;
 mod namespace;
 mod sealed;
 mod search;
+mod shared_store;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::{Disk, locked};
-use sealer::Store;
+use sealer::{IcebergTable, Store};
 
 use crate::catalog::bucket::Searched;
 pub use crate::catalog::bucket::{CatalogBucket, path_in};
@@ -22,9 +23,11 @@ use crate::catalog::namespace::Contents;
 pub use crate::catalog::namespace::Namespace;
 use crate::catalog::sealed::Sealed;
 use crate::catalog::search::search;
+use crate::catalog::shared_store::SharedStore;
 use crate::condition::{Concern, Condition};
 use crate::error::Error;
 use crate::file_check;
+use crate::named::{NamedStreams, RECORDS};
 use crate::output::Output;
 use crate::streams::Streams;
 
@@ -47,6 +50,8 @@ pub struct Catalog(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     streams: Streams,
+    /// Its namespaces come before datasets of the same names.
+    named: Option<SharedStore>,
     /// Where the names are kept for the next start. Locked while they are written.
     disk: Mutex<Option<Disk>>,
     state: Mutex<State>,
@@ -66,6 +71,21 @@ impl Catalog {
     /// Returns a catalog without buckets. It keeps its names in a directory, so that they mean the same after a
     /// restart. May wait for the disk.
     pub fn new(streams: &Streams, disk: Option<Disk>) -> Catalog {
+        Catalog::with(streams, disk, None)
+    }
+
+    /// Like [`Catalog::new`], with the tables of named streams. Engines read their store as `bucket`. While it does
+    /// not answer, what is known of other daemons' tables counts for `stale_max`.
+    pub fn of_named(
+        streams: &Streams,
+        disk: Option<Disk>,
+        named: NamedStreams,
+        (bucket, stale_max): (&str, Duration),
+    ) -> Catalog {
+        Catalog::with(streams, disk, Some(SharedStore::new(named, streams, bucket, stale_max)))
+    }
+
+    fn with(streams: &Streams, disk: Option<Disk>, shared: Option<SharedStore>) -> Catalog {
         let read = disk
             .as_ref()
             .and_then(|disk| disk.open_file(NAMES.as_ref()).ok()?.read_all(NAMES_BYTES_MAX).ok());
@@ -73,6 +93,7 @@ impl Catalog {
         let state = State { inherited: names.0.keys().cloned().collect(), names, ..State::default() };
         Catalog(Arc::new(Shared {
             streams: streams.clone(),
+            named: shared,
             disk: Mutex::new(disk),
             state: Mutex::new(state),
         }))
@@ -85,8 +106,64 @@ impl Catalog {
         state.buckets = buckets;
     }
 
-    /// Returns the names of all datasets, in order.
+    /// Returns the names of all namespaces, in order.
     pub async fn names(&self) -> Vec<String> {
+        let mut names = BTreeSet::from_iter(self.datasets().await);
+        if let Some(shared) = &self.0.named {
+            names.extend(shared.namespaces().await);
+        }
+        names.into_iter().collect()
+    }
+
+    /// Checks that there is a namespace of this name.
+    ///
+    /// # Errors
+    /// [`Error::NoDataset`], which says what is known of the name.
+    pub async fn expect_namespace(&self, name: &str) -> Result<(), Error> {
+        if self.shared_with(name).await.is_some() { Ok(()) } else { self.namespace(name).await.map(drop) }
+    }
+
+    /// Returns the names of the tables in a namespace.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::load`].
+    pub async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
+        match self.shared_with(namespace).await {
+            Some(shared) => shared.tables(namespace).await,
+            None => self.namespace(namespace).await?.tables().await,
+        }
+    }
+
+    /// Returns whether a namespace has a table, without loading it.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::load`].
+    pub async fn has_table(&self, namespace: &str, table: &str) -> Result<bool, Error> {
+        match self.shared_with(namespace).await {
+            Some(shared) => Ok(shared.dataset(namespace, table).await?.is_some()),
+            None => Ok(self.tables(namespace).await?.iter().any(|known| known == table)),
+        }
+    }
+
+    /// Returns a table, and the URL of the folder with all its objects. `None` if the namespace has no such table.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::expect_namespace`] and of [`Namespace::load`].
+    pub async fn load(&self, namespace: &str, table: &str) -> Result<Option<(IcebergTable, String)>, Error> {
+        let (dataset, table) = match self.shared_with(namespace).await {
+            Some(shared) => (shared.dataset(namespace, table).await?, RECORDS),
+            None => (Some(self.namespace(namespace).await?), table),
+        };
+        let Some(dataset) = dataset else { return Ok(None) };
+        Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
+    }
+
+    async fn shared_with(&self, namespace: &str) -> Option<&SharedStore> {
+        let shared = self.0.named.as_ref()?;
+        shared.has(namespace).await.then_some(shared)
+    }
+
+    async fn datasets(&self) -> Vec<String> {
         self.search(SEARCH_EVERY).await;
         let mut state = locked(&self.0.state);
         let live = self.name_outputs(&mut state);
@@ -244,6 +321,7 @@ impl Catalog {
 
     /// Checks the sealed datasets that were queried, so that a condition begins and ends without the next query.
     pub async fn look_again(&self) {
+        self.0.named.iter().for_each(SharedStore::sweep);
         let buckets = {
             let state = locked(&self.0.state);
             for (_, namespace) in state.opened.values() {

@@ -14,6 +14,9 @@ const RECORD_BYTES_MAX: u32 = 1 << 30;
 pub enum Home {
     /// In the directory that has this path at the moment. Somebody may put another log there.
     Dir(PathBuf),
+    /// In a directory that only this process writes. The log is opened for writing at once, because only a writer can
+    /// give up its file handles.
+    Own(PathBuf),
     /// At the root of a simulated disk. The log has no threads of its own there.
     Simulated(Disk),
 }
@@ -21,7 +24,7 @@ pub enum Home {
 impl Home {
     pub(crate) fn reader(&self) -> Result<Reader, Error> {
         match self {
-            Home::Dir(dir) => Reader::open(dir),
+            Home::Dir(dir) | Home::Own(dir) => Reader::open(dir),
             Home::Simulated(disk) => Reader::open_on(disk),
         }
     }
@@ -34,7 +37,7 @@ impl Home {
             ..Options::default()
         };
         match self {
-            Home::Dir(dir) => Log::open(dir, options),
+            Home::Dir(dir) | Home::Own(dir) => Log::open(dir, options),
             Home::Simulated(disk) => Log::open_on(disk, clock, Options { threads: Threads::None, ..options }),
         }
     }
@@ -42,7 +45,7 @@ impl Home {
     /// Returns the free bytes on the log's disk.
     pub fn free_bytes(&self) -> Option<u64> {
         let space = match self {
-            Home::Dir(dir) => Disk::open_existing(dir).ok()?.space(),
+            Home::Dir(dir) | Home::Own(dir) => Disk::open_existing(dir).ok()?.space(),
             Home::Simulated(disk) => disk.space(),
         };
         Some(space.ok()?.free)
@@ -52,7 +55,7 @@ impl Home {
 impl fmt::Display for Home {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Home::Dir(dir) => dir.display().fmt(f),
+            Home::Dir(dir) | Home::Own(dir) => dir.display().fmt(f),
             Home::Simulated(disk) => disk.root().display().fmt(f),
         }
     }

@@ -24,6 +24,7 @@ pub(crate) struct StreamLog {
     /// Held while the log or its writer is opened.
     turn: Mutex<()>,
     was_written: AtomicBool,
+    is_closed: AtomicBool,
     keys: Mutex<Keys>,
     /// Why the last append failed, if the log is to blame.
     pub(crate) refusal: Mutex<Option<Refusal>>,
@@ -52,8 +53,19 @@ pub(crate) struct Refusal {
 
 impl StreamLog {
     pub(crate) fn new(home: Home, clock: &Clock) -> StreamLog {
-        let (opened, turn, was_written, keys, refusal, refused, changes) = Default::default();
-        StreamLog { home, clock: clock.clone(), opened, turn, was_written, keys, refusal, refused, changes }
+        let (opened, turn, was_written, is_closed, keys, refusal, refused, changes) = Default::default();
+        StreamLog {
+            home,
+            clock: clock.clone(),
+            opened,
+            turn,
+            was_written,
+            is_closed,
+            keys,
+            refusal,
+            refused,
+            changes,
+        }
     }
 
     /// Returns the log that is in its home now. Somebody may have put a backup there, or the mount may be gone.
@@ -74,12 +86,35 @@ impl StreamLog {
         if let Some(newer) = self.opened.load_full().filter(|newer| newer.generation >= generation) {
             return Ok(newer);
         }
-        let reader = self.home.reader()?;
+        // A log that cannot be written can still be read, and an append says why.
+        let writer = matches!(self.home, Home::Own(_)).then(|| self.open_writer().ok()).flatten();
+        let reader = if let Some(log) = &writer {
+            let _keeps_its_handles = log.rest();
+            log.reader().clone()
+        } else {
+            *locked(&self.keys) = Keys::default();
+            self.home.reader()?
+        };
         if generation > 0 {
             tracing::warn!(log = %self.home, "another log is in its place, and is offered from now on");
         }
-        *locked(&self.keys) = Keys::default();
-        Ok(self.put(Opened { reader, writer: None, generation, readings: Arc::default() }))
+        Ok(self.put(Opened { reader, writer, generation, readings: Arc::default() }))
+    }
+
+    fn open_writer(&self) -> Result<Log, rtrans::Error> {
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(rtrans::Error::Closed);
+        }
+        let log = self.home.writer(&self.clock)?;
+        self.was_written.store(true, Ordering::Relaxed);
+        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        Ok(log)
+    }
+
+    /// Makes the records durable, and gives up the file handles until the next write.
+    pub(crate) fn rest(&self) {
+        // A failure is the log's own, and the next look or append reports it.
+        let _reported = self.last_opened().and_then(|opened| opened.writer.as_ref().map(Log::rest));
     }
 
     /// The failed writer stays, because it knows whether another may be opened.
@@ -113,9 +148,7 @@ impl StreamLog {
         if opened.is_written() {
             return Ok(opened);
         }
-        let log = self.home.writer(&self.clock)?;
-        self.was_written.store(true, Ordering::Relaxed);
-        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        let log = self.open_writer()?;
         Ok(self.put(opened.with(log.reader().clone(), Some(log))))
     }
 
@@ -139,6 +172,7 @@ impl StreamLog {
     /// Makes all records durable, and lets other processes write the log.
     pub(crate) fn close(&self) -> Result<(), rtrans::Error> {
         let _turn = locked(&self.turn);
+        self.is_closed.store(true, Ordering::Relaxed);
         self.opened.load().as_ref().and_then(|opened| opened.writer.clone()).map_or(Ok(()), Log::close)
     }
 

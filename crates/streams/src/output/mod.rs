@@ -104,6 +104,8 @@ pub struct Backlog {
     pub waits: Duration,
     /// How many records of the dataset fit no table.
     pub rejected: u64,
+    /// How many values of a table that shapes itself are in no column.
+    pub misfits: u64,
 }
 
 /// The dataset that one plan makes of a stream. Its methods block the thread.
@@ -259,10 +261,11 @@ impl Output {
     /// Returns the names of the tables: those of the plan, and those of earlier plans if the store was read.
     pub(crate) fn table_names(&self) -> Result<Vec<String>, sealer::Error> {
         let plan = self.plan()?;
+        let rejected = plan.auto_table().is_none().then_some("_rejected");
         let planned =
-            plan.tables.iter().filter_map(|table| table.file.strip_suffix(".parquet")).chain(["_rejected"]);
+            plan.tables.iter().filter_map(|table| table.file.strip_suffix(".parquet")).chain(rejected);
         let mut names: BTreeSet<String> = planned.map(str::to_owned).collect();
-        if let Some(outlook) = self.tables().ok().and_then(|(tables, log)| tables.live.outlook(&log)) {
+        if let Some(outlook) = self.outlook() {
             names.extend(outlook.dataset.all_tables().map(str::to_owned));
         }
         Ok(names.into_iter().collect())
@@ -315,6 +318,26 @@ impl Output {
         let missing = locked(&self.files).check(&tables.store, is_directory, outlook.dataset.chunks())?;
         locked(&self.seen).missing = missing;
         Ok(())
+    }
+
+    /// Reads what is new in the store.
+    pub(crate) fn refresh(&self) -> Result<(), sealer::Error> {
+        self.tables().and_then(|(tables, log)| tables.live.refresh(&log))
+    }
+
+    /// Returns what was read of the tables so far. It does not ask the store.
+    pub(crate) fn outlook(&self) -> Option<Outlook> {
+        self.tables().ok().and_then(|(tables, log)| tables.live.outlook(&log))
+    }
+
+    /// Returns whether the last look found nothing wrong.
+    pub(crate) fn is_well(&self) -> bool {
+        let seen = locked(&self.seen);
+        seen.failure.is_none() && seen.load_failure.is_none() && seen.missing.is_empty()
+    }
+
+    pub(crate) fn misfits(&self) -> u64 {
+        locked(&self.seen).misfits
     }
 
     /// Returns why the sealer in this process has failed, while it waits to begin again.

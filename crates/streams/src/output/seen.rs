@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quantity::counted;
 use rtrans::TransId;
-use sealer::{Error, Halt, Misfits, Outlook, Step};
+use sealer::{Error, Halt, Misfits, Outlook, Shape, Step};
 
 use crate::condition::{Concern, Condition};
 use crate::file_check;
@@ -29,6 +29,7 @@ pub(super) struct Seen {
     pub(super) refreshed_at: Option<Duration>,
     pub(super) missing: Vec<String>,
     pub(super) rejected: Option<u64>,
+    pub(super) misfits: u64,
     /// When a record was last seen to be rejected, and why one of the last was.
     rejected_at: Option<Duration>,
     reason: Option<String>,
@@ -55,6 +56,7 @@ impl Seen {
         }
         self.first_unsealed = first_unsealed;
         let Some(outlook) = outlook else { return };
+        self.misfits = outlook.dataset.shape().map_or(0, Shape::misfits);
         let rejected = outlook.dataset.rejected();
         // Records that were sealed before this process began are no news.
         if self.rejected.replace(rejected).map_or(outlook.misfits.is_some(), |before| rejected > before) {

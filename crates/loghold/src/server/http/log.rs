@@ -145,7 +145,7 @@ impl LogReport {
             lag_ms: waits.map(milliseconds),
         };
         let dir = match stream.home() {
-            Home::Dir(dir) => dir.as_path(),
+            Home::Dir(dir) | Home::Own(dir) => dir.as_path(),
             Home::Simulated(disk) => disk.root(),
         };
         LogReport {
@@ -160,7 +160,10 @@ impl LogReport {
 }
 
 fn stream_of(call: &Call) -> Result<Stream, Problem> {
-    call.now.logs.offered.clone().ok_or_else(Problem::no_log)
+    match &call.stream {
+        Some(name) => Ok(call.named()?.get(name)?.stream().clone()),
+        None => call.now.logs.offered.clone().ok_or_else(Problem::no_log),
+    }
 }
 
 fn report(stream: &Stream) -> Result<Json<LogReport>, Problem> {

@@ -19,7 +19,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use s3_endpoint::Endpoint;
-use streams::{Backlog, Stream};
+use streams::{Backlog, NamedStreams, Stream};
 
 use crate::health::trouble::CODES;
 use crate::server::http::api::Api;
@@ -88,6 +88,8 @@ impl Snapshot {
         let scratch = daemon.streams.objects().scratch();
         let mut sealers: Vec<Backlog> =
             daemon.streams.all().iter().flat_map(|(_, stream)| stream.backlogs()).collect();
+        let named = daemon.named.iter().flat_map(NamedStreams::all);
+        sealers.extend(named.flat_map(|named| named.stream().backlogs()));
         // Two plans may give their datasets one name, and a metric has one value for each.
         sealers.sort_by(|one, other| (&one.dataset, other.records).cmp(&(&other.dataset, one.records)));
         sealers.dedup_by(|one, other| one.dataset == other.dataset);
@@ -274,6 +276,12 @@ impl Snapshot {
         let help = "How long the oldest unsealed record has waited for a sealer";
         let waits = sealers.clone().map(|one| (&one.dataset, one.waits.as_secs()));
         writer.gauges(("sealer_wait", help, SECONDS), "dataset", waits)?;
+        let help = "Values of a table that shapes itself which are in no column, but in `_rest` or `_raw`";
+        writer.gauges(
+            ("misfits", help, None),
+            "dataset",
+            sealers.clone().map(|one| (&one.dataset, one.misfits)),
+        )?;
         let rejected = sealers.map(|one| (&one.dataset, one.rejected));
         writer.gauges(
             ("records_rejected", "Records of a dataset that fit no table", None),

@@ -27,6 +27,7 @@ mod reference;
 mod reply;
 mod router;
 mod routes;
+mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;

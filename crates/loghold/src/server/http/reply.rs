@@ -112,6 +112,12 @@ impl Problem {
         Problem::new("no_log", "no log is offered here: `loghold serve --log DIR` offers one")
     }
 
+    /// Returns the same as a 503 if the request may succeed later, because shippers send nothing else again.
+    pub(super) fn passing(self) -> Problem {
+        let may_pass = self.status >= 500 || matches!(self.code, "locked" | "too_slow");
+        if may_pass { Problem { hint: self.hint, ..Problem::new("busy", self.detail) } } else { self }
+    }
+
     pub(super) fn contradiction(one: &str, other: &str) -> Problem {
         Problem::invalid(format!("{one} and {other} contradict each other: give only one of them"))
     }
@@ -159,6 +165,10 @@ impl From<streams::Error> for Problem {
             Error::KeyReused => "key_reused",
             Error::Unseen(_) => "not_seen",
             Error::Sealed(_) => "sealed",
+            Error::NoStream(_) => "no_stream",
+            Error::NameTaken(_) => "name_taken",
+            Error::TooManyStreams(_) => "too_many_streams",
+            Error::Later(_) => "busy",
             error => return Failure::from(error).into(),
         };
         let Failure { message, hint, .. } = error.into();

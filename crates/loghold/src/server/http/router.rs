@@ -33,6 +33,9 @@ use crate::server::http::permission::expect_permitted;
 use crate::server::http::reply::{Problem, Reply};
 use crate::server::token::{Scope, Scopes};
 
+/// The parameter that all paths of a stream have. It is given to their functions in the [`Call`].
+const STREAM: &str = "stream";
+
 type Answer = Result<Response<Body>, Problem>;
 
 /// Answers a call, given the texts of its parameters.
@@ -102,11 +105,16 @@ impl Path {
             .with(|own| own.inline_subschemas = true)
             .into_generator()
             .into_root_schema_for::<P>();
-        let properties = schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
-        let required = schema
+        let mut properties = schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
+        let mut required: Vec<String> = schema
             .get("required")
             .and_then(|names| serde_json::from_value(names.clone()).ok())
             .unwrap_or_default();
+        if path.contains("{stream}") {
+            let meaning = "The name of the stream: 1 to 249 of A-Z a-z 0-9 . _ -";
+            properties.insert(STREAM.to_owned(), json!({ "type": "string", "description": meaning }));
+            required.push(STREAM.to_owned());
+        }
         let is_destructive = method == Method::DELETE || scope == Some(Scope::Administer);
         let (parameters, texts) = ((properties, required), &["text/plain"]);
         Route {
@@ -163,6 +171,7 @@ impl Route {
         }
         let mut call = Call {
             now: api.daemon.now(),
+            stream: given.remove(STREAM).and_then(|name| serde_json::from_value(name).ok()),
             api,
             method: head.method,
             headers: head.headers,

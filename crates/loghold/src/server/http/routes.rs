@@ -4,16 +4,24 @@ use hyper::Method;
 
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
 use crate::server::http::router::{Path, Route};
-use crate::server::http::{hold, log, metrics, overview, ready};
+use crate::server::http::{hold, log, metrics, overview, ready, streams};
 use crate::server::token::Scope::{Administer, Append, Read};
 
 const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
+
+const SEND: &str = "Append records: an object, an array or lines of JSON, which may be packed with gzip or zstd. The first append makes the stream and its table. Either all records are appended or none";
+
+const PIN: &str = "Choose the type of a column. The answer comes when all rows have it";
+
+const TRUNCATE: &str = "Remove all records after a given one, if none of them is sealed";
+
+const KEEP: &str = "Change what the log keeps until the program ends, as with `--keep`";
 
 const RECORDS: &str =
     "Records, one JSON object per line, or as server-sent events for clients that accept only those";
 
 pub(super) fn all() -> Vec<Route> {
-    [of_daemon(), of_hold(), of_log()].into_iter().flatten().collect()
+    [of_daemon(), of_streams(), of_hold(), of_log()].into_iter().flatten().collect()
 }
 
 fn get(path: &'static str, what: &'static str) -> Path {
@@ -88,6 +96,33 @@ fn of_hold() -> Vec<Route> {
     ]
 }
 
+fn of_streams() -> Vec<Route> {
+    let administer = |method, path, what| Path(method, path, Some(Administer), what);
+    let consumer = "/v1/streams/{stream}/consumers/{name}";
+    vec![
+        get("/v1/streams", "The streams, with their rows, rates, lags and sizes").in_thread(streams::list),
+        get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
+            .in_thread(streams::show),
+        administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
+            .at_once(streams::remove),
+        get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),
+        Path(Method::POST, "/v1/streams/{stream}/records", Some(Append), SEND)
+            .at_once(streams::append)
+            .taking(JSON),
+        administer(Method::PUT, "/v1/streams/{stream}/pins", PIN).at_once(streams::pin),
+        Path(Method::PUT, consumer, Some(Read), "Set the position of a consumer").at_once(log::commit),
+        administer(Method::DELETE, consumer, "Remove a consumer").at_once(log::leave),
+        administer(
+            Method::POST,
+            "/v1/streams/{stream}/trim",
+            "Remove sealed records from the log, and keep their rows",
+        )
+        .at_once(log::trim),
+        administer(Method::POST, "/v1/streams/{stream}/truncate", TRUNCATE).at_once(log::truncate),
+        administer(Method::PUT, "/v1/streams/{stream}/keep", KEEP).at_once(log::keep),
+    ]
+}
+
 fn of_log() -> Vec<Route> {
     vec![
         get("/v1/log", "The log and its consumers").in_thread(log::state),
@@ -106,19 +141,7 @@ fn of_log() -> Vec<Route> {
             "Remove old records, if all consumers have seen them",
         )
         .at_once(log::trim),
-        Path(
-            Method::POST,
-            "/v1/log/truncate",
-            Some(Administer),
-            "Remove all records after a given one, if none of them is sealed",
-        )
-        .at_once(log::truncate),
-        Path(
-            Method::PUT,
-            "/v1/log/keep",
-            Some(Administer),
-            "Change what the log keeps until the program ends, as with `--keep`",
-        )
-        .at_once(log::keep),
+        Path(Method::POST, "/v1/log/truncate", Some(Administer), TRUNCATE).at_once(log::truncate),
+        Path(Method::PUT, "/v1/log/keep", Some(Administer), KEEP).at_once(log::keep),
     ]
 }

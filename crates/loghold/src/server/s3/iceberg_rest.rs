@@ -14,7 +14,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 use s3_endpoint::{Body, Keys, Route, whole};
 use serde_json::{Value, json};
-use streams::{Catalog, Namespace};
+use streams::Catalog;
 
 /// The first part of every path. If a bucket has this name, there is no catalog.
 pub(super) const FIRST: &str = "v1";
@@ -101,7 +101,7 @@ impl Rest {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
             ["namespaces"] => {
                 if let Some(parent) = parent {
-                    self.source(&parent).await?;
+                    self.catalog.expect_namespace(&dotted(&parent)).await?;
                     // Namespaces are not nested.
                     return plain(json!({"namespaces": []}));
                 }
@@ -109,29 +109,29 @@ impl Rest {
                 plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
             }
             ["namespaces", namespace] => {
-                self.source(namespace).await?;
+                self.catalog.expect_namespace(&dotted(namespace)).await?;
                 plain(json!({"namespace": levels(namespace), "properties": {}}))
             }
             ["namespaces", namespace, "tables"] => {
-                let tables = self.source(namespace).await?.tables().await?;
+                let tables = self.catalog.tables(&dotted(namespace)).await?;
                 let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
                 plain(json!({"identifiers": names.collect::<Vec<_>>()}))
             }
             ["namespaces", namespace, "tables", table] => {
                 // The protocol knows only one kind of 404 for this path, and Java's client relies on that.
-                let source = self.source(namespace).await.map_err(|problem| match problem {
+                let of_table = |error| match Problem::from(error) {
                     Problem(StatusCode::NOT_FOUND, _, what) => {
                         Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
                     }
                     other => other,
-                })?;
+                };
                 if head.method == Method::HEAD {
-                    let is_there = source.tables().await?.iter().any(|name| name == table);
+                    let is_there =
+                        self.catalog.has_table(&dotted(namespace), table).await.map_err(of_table)?;
                     return if is_there { plain(Value::Null) } else { Err(no_table(namespace, table)) };
                 }
-                let found = source.load(table).await?;
-                let found = found.ok_or_else(|| no_table(namespace, table))?;
-                let location = source.location();
+                let found = self.catalog.load(&dotted(namespace), table).await.map_err(of_table)?;
+                let (found, location) = found.ok_or_else(|| no_table(namespace, table))?;
                 let answer = json!({
                     "metadata-location": format!("{location}/{}", found.metadata_name),
                     "metadata": found.metadata,
@@ -185,11 +185,11 @@ impl Rest {
         };
         Ok(json!({"access_token": token, "token_type": "bearer", "expires_in": 3600}))
     }
+}
 
-    /// Some engines take a dot in a name for the end of a level, and send the separator of levels in its place.
-    async fn source(&self, namespace: &str) -> Result<Arc<Namespace>, Problem> {
-        Ok(self.catalog.namespace(&namespace.replace(LEVEL, ".")).await?)
-    }
+/// Some engines take a dot in a name for the end of a level, and send the separator of levels in its place.
+fn dotted(namespace: &str) -> String {
+    namespace.replace(LEVEL, ".")
 }
 
 /// What stands between the levels of a namespace in a path.

@@ -22,6 +22,7 @@ use crate::health::trouble::Trouble;
 use crate::notes::Notes;
 use crate::server::access::Credentials;
 use crate::server::chosen::Chosen;
+use crate::server::named;
 use crate::server::s3::bucket::OpenBucket;
 pub(super) use crate::server::s3::iceberg_rest::Rest;
 use crate::server::s3::source::open_store;
@@ -47,6 +48,8 @@ pub(super) struct Front {
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
     open: Vec<Arc<OpenBucket>>,
+    /// Whether one of them is the store of the named streams, which is not searched for datasets.
+    has_streams: bool,
     /// Why others are not served.
     left_out: Vec<String>,
     /// With its directory, and the most bytes that it may have. `None` if no socket is open.
@@ -133,7 +136,13 @@ impl Front {
                 iceberg_rest::FIRST
             ));
         }
-        Ok(Buckets { open, left_out, cache: Some((cache, dir, arguments.cache_size)), ground })
+        Ok(Buckets {
+            open,
+            has_streams: chosen.location.is_some(),
+            left_out,
+            cache: Some((cache, dir, arguments.cache_size)),
+            ground,
+        })
     }
 
     /// Returns the endpoint for open buckets, and tells the catalog of them. `served` is the dataset of `--plan`.
@@ -146,7 +155,11 @@ impl Front {
         if let Some((cache, _, bytes_max)) = &buckets.cache {
             cache.set_bytes_max(*bytes_max);
         }
-        self.catalog.set_buckets(buckets.open.iter().map(|bucket| Arc::clone(&bucket.catalogued)).collect());
+        let searched = buckets
+            .open
+            .iter()
+            .filter(|bucket| !(buckets.has_streams && bucket.argument.name == named::BUCKET));
+        self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalogued)).collect());
         let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
         let mut endpoint = Endpoint::new(all).with_server(self.server.clone());
         endpoint = self.keys.iter().cloned().fold(endpoint, Endpoint::with_keys);

@@ -1,0 +1,195 @@
+//! The routes of named streams that the one log of `--log` lacks. The others are in [`super::log`].
+
+use schemars::JsonSchema;
+use sealer::{Pin, Shape, ShapedColumn};
+use serde::{Deserialize, Serialize};
+use streams::NamedStream;
+
+use crate::chunk_report::milliseconds;
+use crate::protocol::Appended;
+use crate::secrets::without_secrets;
+use crate::server::http::call::{Call, blocking};
+use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
+use crate::server::http::intake;
+use crate::server::http::log::{Appending, LogReport, bytes_max};
+use crate::server::http::parameters::Nothing;
+use crate::server::http::reply::{Created, Json, Problem};
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct StreamsReport {
+    /// The namespace of their tables.
+    namespace: String,
+    /// The address of the Iceberg catalog.
+    engines: Option<String>,
+    streams: Vec<StreamRow>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct StreamRow {
+    name: String,
+    /// Its table, with the namespace.
+    table: String,
+    /// Null while the store was not read.
+    rows: Option<u64>,
+    /// The records a second in the last minute.
+    rate: f64,
+    /// The records that are in the table, but not in the store yet.
+    unsealed: u64,
+    /// How long the first of them has waited.
+    lag_ms: Option<u64>,
+    /// The size of its files in the store.
+    bytes: u64,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct StreamReport {
+    #[serde(flatten)]
+    row: StreamRow,
+    #[serde(flatten)]
+    log: LogReport,
+    /// The URL of its store.
+    store: String,
+    columns: Vec<ColumnReport>,
+    /// Sentences about records and keys that have no column.
+    notes: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct ColumnReport {
+    /// The keys that lead to its values, as a pin names them.
+    path: String,
+    /// The same with the names that SQL shows.
+    name: String,
+    #[serde(rename = "type")]
+    kind: String,
+    /// The record that made it.
+    since: u64,
+    /// The record whose fraction made a double of a long.
+    widened_at: Option<u64>,
+    is_pinned: bool,
+    /// Whether another key had its name first.
+    is_renamed: bool,
+    /// How many of its values are in `_rest`, and not in its cells.
+    misfits: u64,
+    first_misfit: Option<u64>,
+    /// How many cells show another form than the record had, which is in `_exact`.
+    conversions: u64,
+    /// The type of the pin that would take all misfits.
+    mend: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Removed {
+    removed: String,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Pinning {
+    /// The keys that lead to the column, such as price, user.id or items[].price
+    column: String,
+    /// One of text, json, bool, long, double, decimal(P,S), date, time and `local_time`
+    #[serde(rename = "type")]
+    kind: String,
+}
+
+impl StreamRow {
+    fn of(named: &NamedStream, namespace: &str) -> StreamRow {
+        let figures = named.figures();
+        StreamRow {
+            name: named.name().to_owned(),
+            table: format!("{namespace}.{}", named.table()),
+            rows: figures.rows,
+            rate: figures.rate,
+            unsealed: figures.unsealed,
+            lag_ms: figures.waits.map(milliseconds),
+            bytes: figures.bytes,
+        }
+    }
+}
+
+impl From<ShapedColumn> for ColumnReport {
+    fn from(column: ShapedColumn) -> ColumnReport {
+        let ShapedColumn {
+            path,
+            name,
+            since,
+            widened_at,
+            is_pinned,
+            is_renamed,
+            misfits,
+            first_misfit,
+            conversions,
+            ..
+        } = column;
+        let (kind, mend) = (column.kind.to_string(), column.mend.map(|kind| kind.to_string()));
+        ColumnReport {
+            path,
+            name,
+            kind,
+            since,
+            widened_at,
+            is_pinned,
+            is_renamed,
+            misfits,
+            first_misfit,
+            conversions,
+            mend,
+        }
+    }
+}
+
+pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Problem> {
+    let (all, scheme) = (call.named()?, call.now.chosen.scheme());
+    let namespace = all.site().namespace.clone();
+    let streams = all.all().iter().map(|named| StreamRow::of(named, &namespace)).collect();
+    let engines = call.now.engines.address.map(|address| format!("{scheme}://{address}"));
+    Ok(Json(StreamsReport { namespace, engines, streams }))
+}
+
+pub(super) fn show(call: &Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
+    let all = call.named()?;
+    report(&*all.get(name_in(call))?, &all.site().namespace)
+}
+
+/// The log can be shown whatever the store does.
+fn report(named: &NamedStream, namespace: &str) -> Result<Json<StreamReport>, Problem> {
+    let (stream, table) = (named.stream(), named.snapshot());
+    let shape = table.as_ref().ok().and_then(|table| table.shape());
+    let failure = table.as_ref().err().map(|error| format!("the table cannot be read: {error}"));
+    Ok(Json(StreamReport {
+        row: StreamRow::of(named, namespace),
+        log: LogReport::of(stream, stream.state(usize::MAX)?),
+        store: without_secrets(named.store_url()),
+        columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
+        notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
+    }))
+}
+
+pub(super) async fn append(mut call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
+    let (body, bytes_max) = (std::mem::take(&mut call.body), bytes_max(call.client));
+    let appended = async {
+        let (all, key) = (call.named()?, single(&call.headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
+        let (form, body, mut share) = intake::records(&call.api, &call.headers, body, bytes_max).await?;
+        let append = appending.of(&call.api, (form, body, &mut share), key).await?;
+        Ok(Created(all.append(name_in(&call), append).await?.into()))
+    };
+    appended.await.map_err(Problem::passing)
+}
+
+pub(super) async fn pin(
+    call: Call,
+    Pinning { column, kind }: Pinning,
+) -> Result<Json<StreamReport>, Problem> {
+    let (all, pin) = (call.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
+    let named = all.pin(name_in(&call), pin).await?;
+    blocking(move || report(&named, &all.site().namespace)).await
+}
+
+pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
+    call.named()?.remove(name_in(&call)).await?;
+    Ok(Json(Removed { removed: name_in(&call).to_owned() }))
+}
+
+fn name_in(call: &Call) -> &str {
+    call.stream.as_deref().unwrap_or_default()
+}

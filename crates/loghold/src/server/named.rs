@@ -1,0 +1,125 @@
+//! Turns `serve DIR` and its options into the settings of named streams.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use streams::{Identity, IfClaimed, Keep, NamedStreams, Rules, Site, Streams};
+use url::Url;
+
+use crate::args::GlobalArguments;
+use crate::args::sealing::directory_url;
+use crate::args::serve::{BucketArgument, ServeArguments};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::settings::{DATA_DIR_VARIABLE, Settings};
+
+/// The name under which engines read the store of the streams.
+pub(super) const BUCKET: &str = "loghold";
+
+/// The folders in DIR for the store and for the hold, unless they are somewhere else.
+const STORE_DIR: &str = "store";
+const HOLD_DIR: &str = "hold";
+
+const API_PORT: u16 = 9700;
+const NAMESPACE: &str = "default";
+const SEAL_AFTER: Duration = Duration::from_mins(1);
+const STREAMS_MAX: usize = 1000;
+const KEEP: &str = "7d";
+
+/// Where the named streams are. It cannot change while the daemon runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Location {
+    pub(super) dir: PathBuf,
+    /// `None` for the store in the directory.
+    store: Option<Url>,
+    pub(super) namespace: String,
+}
+
+impl Location {
+    /// Reads where the streams are, and adds what follows from that to the other arguments. `None` without DIR.
+    pub(super) fn read(
+        arguments: &mut ServeArguments,
+        global: &mut GlobalArguments,
+    ) -> Outcome<Option<Location>> {
+        let Some(dir) = arguments.dir.clone() else { return expect_no_options(arguments).map(|()| None) };
+        let known = Identity::of(&dir)?.and_then(|identity| identity.claim);
+        let known_store = known.as_ref().and_then(|known| Url::parse(known.store.as_ref()?).ok());
+        let location = Location {
+            store: arguments.store.clone().or(known_store),
+            namespace: arguments
+                .namespace
+                .clone()
+                .or(known.map(|known| known.namespace))
+                .unwrap_or(NAMESPACE.to_owned()),
+            dir,
+        };
+        if arguments.bucket.iter().any(|bucket| bucket.name == BUCKET) {
+            let message = format!("the bucket {BUCKET} has the tables of the streams");
+            return Err(Failure::usage(message).hint("give yours another name, as in --bucket OTHER=URL"));
+        }
+        arguments.bucket.push(BucketArgument { name: BUCKET.to_owned(), url: location.store_url()? });
+        arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
+        if global.data_dir.is_empty()
+            && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(|dirs| dirs.is_empty())
+        {
+            global.data_dir.push(location.dir.join(HOLD_DIR));
+        }
+        Ok(Some(location))
+    }
+
+    pub(super) fn store_url(&self) -> Outcome<Url> {
+        let own = || directory_url(&self.dir.join(STORE_DIR).to_string_lossy()).map_err(Failure::usage);
+        self.store.clone().map_or_else(own, Ok)
+    }
+
+    /// Opens the streams. It blocks the thread.
+    pub(super) fn open(
+        &self,
+        arguments: &ServeArguments,
+        settings: &Settings,
+        streams: &Streams,
+    ) -> Outcome<NamedStreams> {
+        let url = self.store_url()?;
+        let endpoint = arguments.source.as_ref().filter(|_| url.scheme() != "file");
+        let site = Site {
+            dir: self.dir.clone(),
+            store: settings.store_at(url.as_str(), endpoint.map(|url| url.as_str().trim_end_matches('/')))?,
+            is_store_in_dir: self.store.is_none(),
+            namespace: self.namespace.clone(),
+            if_claimed: if arguments.take_over { IfClaimed::TakeOver } else { IfClaimed::Refuse },
+            machine: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        };
+        NamedStreams::open(site, rules(arguments), streams).map_err(|error| match Failure::from(error) {
+            claimed if claimed.exit == Exit::Locked && self.store.is_some() => claimed.hint(
+                "give this daemon its own with --namespace NAME; if that machine is lost, add --take-over",
+            ),
+            failure => failure,
+        })
+    }
+}
+
+pub(super) fn rules(arguments: &ServeArguments) -> Rules {
+    Rules {
+        seal_after: arguments.seal_after.unwrap_or(SEAL_AFTER),
+        keep: if arguments.keep.is_empty() {
+            Keep::parse(KEEP).into_iter().collect()
+        } else {
+            arguments.keep.clone()
+        },
+        streams_max: arguments.streams_max.unwrap_or(STREAMS_MAX),
+    }
+}
+
+fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
+    let options = [
+        ("store", arguments.store.is_some()),
+        ("seal-after", arguments.seal_after.is_some()),
+        ("namespace", arguments.namespace.is_some()),
+        ("take-over", arguments.take_over),
+        ("streams-max", arguments.streams_max.is_some()),
+    ];
+    options.into_iter().find(|(_, is_given)| *is_given).map_or(Ok(()), |(name, _)| {
+        Err(Failure::usage(format!("--{name} is for named streams"))
+            .hint("name their directory: `loghold serve DIR`"))
+    })
+}

@@ -1,0 +1,169 @@
+//! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/streams.md` has its layout.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use host::{DirLock, Disk, LockError, Space, if_there};
+use rtrans::{Log, Options};
+use sealer::Pin;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+
+const IDENTITY: &str = "loghold.json";
+const STREAMS: &str = "streams";
+const REMOVED: &str = "removed";
+const DESCRIPTION: &str = "stream.json";
+const VERSION: u32 = 1;
+
+/// A longer file is none of ours.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Who the daemon of a directory is, and where its tables are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Identity {
+    pub(crate) version: u32,
+    /// A random number that no other directory has.
+    pub(crate) owner: String,
+    /// Set once the namespace is claimed. From then on neither it nor the store can change.
+    pub claim: Option<Claimed>,
+}
+
+/// A namespace that a directory has claimed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Claimed {
+    /// The URL of the store. `None` for the one in the directory itself, which may be moved with it.
+    pub store: Option<String>,
+    /// The name of the namespace.
+    pub namespace: String,
+    /// The number of the claim.
+    pub(crate) number: u64,
+}
+
+/// What is known of a stream besides its log and its store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Description {
+    pub(crate) name: String,
+    /// The pins that were asked for here. The table has them as soon as its sealer has applied them.
+    pub(crate) pins: Vec<Pin>,
+}
+
+/// The directory, which no other process can have meanwhile.
+#[derive(Debug)]
+pub(crate) struct StreamsDir {
+    disk: Disk,
+    _lock: DirLock,
+}
+
+impl Identity {
+    /// Reads the identity of a directory, if a daemon has ever served it.
+    ///
+    /// # Errors
+    /// [`Error::Disk`].
+    pub fn of(dir: &Path) -> Result<Option<Identity>, Error> {
+        let Some(disk) = if_there(Disk::open_existing(dir))? else { return Ok(None) };
+        match read::<Identity>(&disk, Path::new(IDENTITY))? {
+            Some(Identity { version, .. }) if version != VERSION => Err(Error::Disk(format!(
+                "{} has version {version}, which a later program wrote",
+                dir.display()
+            ))),
+            identity => Ok(identity),
+        }
+    }
+}
+
+impl StreamsDir {
+    /// Opens a directory, and makes it if necessary.
+    pub(crate) fn open(dir: &Path) -> Result<(StreamsDir, Identity), Error> {
+        let disk = Disk::open(&std::path::absolute(dir)?)?;
+        let lock = disk.lock(Path::new("LOCK")).map_err(|error| match error {
+            LockError::Io(error) => error.into(),
+            held @ LockError::Held { .. } => {
+                Error::Claimed(format!("{} is served already: {held}", dir.display()))
+            }
+        })?;
+        let own = StreamsDir { disk, _lock: lock };
+        [STREAMS, REMOVED].into_iter().try_for_each(|name| own.disk.create_dir_all(Path::new(name)))?;
+        if let Some(identity) = Identity::of(dir)? {
+            return Ok((own, identity));
+        }
+        let owner = [0, 1].map(|part| format!("{:016x}", RandomState::new().hash_one(part))).concat();
+        let identity = Identity { version: VERSION, owner, claim: None };
+        own.save_identity(&identity).map(|()| (own, identity))
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        self.disk.root()
+    }
+
+    pub(crate) fn save_identity(&self, identity: &Identity) -> Result<(), Error> {
+        self.write(Path::new(IDENTITY), identity)
+    }
+
+    pub(crate) fn log_of(&self, table: &str) -> PathBuf {
+        self.root().join(STREAMS).join(table).join("log")
+    }
+
+    /// Returns the name of each table with the description of its stream, or why that cannot be read.
+    pub(crate) fn streams(&self) -> Result<BTreeMap<String, Result<Description, Error>>, Error> {
+        let described = |table: String| {
+            let description = read(&self.disk, &Path::new(STREAMS).join(&table).join(DESCRIPTION));
+            Some((table, description.transpose()?))
+        };
+        Ok(self.folders(STREAMS)?.into_iter().filter_map(described).collect())
+    }
+
+    /// Makes a stream. Its description is the commit point: a folder without one is left from a crash, and has no
+    /// records.
+    pub(crate) fn make(&self, table: &str, description: &Description) -> Result<(), Error> {
+        self.disk.create_dir_all(&Path::new(STREAMS).join(table).join("log"))?;
+        Log::open(self.log_of(table), Options::default())?.close()?;
+        self.describe(table, description)
+    }
+
+    pub(crate) fn describe(&self, table: &str, description: &Description) -> Result<(), Error> {
+        self.write(&Path::new(STREAMS).join(table).join(DESCRIPTION), description)
+    }
+
+    /// The commit point of a removal. The folder stays among the removed ones until the store has lost the table too.
+    pub(crate) fn begin_removal(&self, table: &str) -> Result<(), Error> {
+        self.disk.rename(&Path::new(STREAMS).join(table), &Path::new(REMOVED).join(table))?;
+        Ok([REMOVED, STREAMS].into_iter().try_for_each(|name| self.disk.sync_dir(Path::new(name)))?)
+    }
+
+    pub(crate) fn removals(&self) -> Result<Vec<String>, Error> {
+        self.folders(REMOVED)
+    }
+
+    pub(crate) fn end_removal(&self, table: &str) -> Result<(), Error> {
+        if_there(self.disk.remove_tree(&Path::new(REMOVED).join(table)))?;
+        // If the folder came back after a power cut, a new stream of this name would lose its table.
+        Ok(self.disk.sync_dir(Path::new(REMOVED))?)
+    }
+
+    pub(crate) fn space(&self) -> Option<Space> {
+        self.disk.space().ok()
+    }
+
+    fn folders(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let entries =
+            self.disk.list(Path::new(dir))?.into_iter().filter(|entry| entry.kind != host::Kind::File);
+        Ok(entries.filter_map(|entry| entry.name.into_string().ok()).collect())
+    }
+
+    fn write(&self, path: &Path, value: &impl Serialize) -> Result<(), Error> {
+        Ok(self.disk.publish_file(path, &serde_json::to_vec(value).map_err(io::Error::other)?)?)
+    }
+}
+
+fn read<T: DeserializeOwned>(disk: &Disk, path: &Path) -> Result<Option<T>, Error> {
+    let Some(file) = if_there(disk.open_file(path))? else { return Ok(None) };
+    let damaged = |error| Error::Disk(format!("{} is damaged: {error}", disk.root().join(path).display()));
+    serde_json::from_slice(&file.read_all(FILE_BYTES_MAX)?).map(Some).map_err(damaged)
+}

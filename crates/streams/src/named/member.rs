@@ -1,0 +1,200 @@
+//! `NamedStream`: a stream with its name and its one table.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+use host::locked;
+use sealer::{Dataset, Pin, Store};
+use tokio::sync::Notify;
+
+use crate::error::Error;
+use crate::log::home::Home;
+use crate::log::keep::Keep;
+use crate::named::dir::{Description, StreamsDir};
+use crate::named::flow::Flow;
+use crate::named::plan::{OwnPlan, RECORDS};
+use crate::output::{Output, OutputSettings, Sealing};
+use crate::stream::{Stream, StreamSettings};
+use crate::streams::Streams;
+
+/// What holds for all named streams. It can change while they run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// How long a record waits at most until it is sealed.
+    pub seal_after: Duration,
+    /// What the logs keep of the records that are sealed.
+    pub keep: Vec<Keep>,
+    /// How many streams there can be.
+    pub streams_max: usize,
+}
+
+/// A stream with its name and its one table.
+#[derive(Debug)]
+pub struct NamedStream {
+    name: String,
+    pub(crate) table: String,
+    stream: Stream,
+    pub(crate) output: Arc<Output>,
+    pub(crate) store: Store,
+    /// Locked while its settings are changed.
+    settings: Mutex<(Description, Rules)>,
+    pub(crate) flow: Mutex<Flow>,
+    /// Whether its log may keep its file handles.
+    pub(crate) is_awake: AtomicBool,
+    /// Tells its sealer of new settings, and producers of a new chunk.
+    pub(crate) configured: Notify,
+    pub(crate) sealed: Notify,
+    /// Each step of its tasks holds this, so that none is still running when it is true.
+    is_ended: RwLock<bool>,
+}
+
+/// The figures of a stream.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Figures {
+    /// How many rows its table has. `None` while the store was not read.
+    pub rows: Option<u64>,
+    /// The records a second in the last minute.
+    pub rate: f64,
+    /// How many records are not sealed.
+    pub unsealed: u64,
+    /// How long the first of them has waited.
+    pub waits: Option<Duration>,
+    /// The size of its chunks.
+    pub bytes: u64,
+}
+
+impl NamedStream {
+    /// Nothing is read yet, so that a thousand streams can start at once.
+    pub(crate) fn new(
+        (table, description): (String, Description),
+        (home, store): (Home, Store),
+        rules: &Rules,
+        streams: &Streams,
+    ) -> NamedStream {
+        let stream = Stream::new(home, streams.objects().scratch(), streams.clock());
+        stream.take_settings(settings(&description, rules, &store));
+        let output = stream.outputs().pop().expect("its settings have one output");
+        let (flow, is_awake, configured, sealed, is_ended) = Default::default();
+        let (name, settings) = (description.name.clone(), Mutex::new((description, rules.clone())));
+        NamedStream {
+            name,
+            table,
+            stream,
+            output,
+            store,
+            settings,
+            flow,
+            is_awake,
+            configured,
+            sealed,
+            is_ended,
+        }
+    }
+
+    /// Returns its name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the name of its table, without the namespace.
+    pub fn table(&self) -> &str {
+        &self.table
+    }
+
+    /// Returns the URL of its store.
+    pub fn store_url(&self) -> &str {
+        self.store.url()
+    }
+
+    /// Returns the stream. Appends go through [`NamedStreams::append`](crate::NamedStreams::append).
+    pub fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
+    /// Returns its figures. May wait for the disk, but not for the store.
+    pub fn figures(&self) -> Figures {
+        let backlog = self.stream.backlogs().pop();
+        let known = self.output.outlook().zip(self.stream.reader().ok()).map(|(outlook, log)| {
+            let chunks = outlook.dataset.chunks().iter();
+            let sealed: u64 = chunks.flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum();
+            let beyond =
+                outlook.first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get()));
+            (sealed + beyond, outlook.dataset.sealed_bytes())
+        });
+        Figures {
+            rows: known.map(|(rows, _)| rows),
+            rate: locked(&self.flow).rate(self.stream.log().clock.monotonic()),
+            unsealed: backlog.as_ref().map_or(0, |backlog| backlog.records),
+            waits: backlog.filter(|backlog| backlog.records > 0).map(|backlog| backlog.waits),
+            bytes: known.map_or(0, |(_, bytes)| bytes),
+        }
+    }
+
+    /// Returns its table with every record that was acknowledged before this call. May wait for the store.
+    ///
+    /// # Errors
+    /// Those of [`Output::snapshot`].
+    pub fn snapshot(&self) -> Result<Dataset, Error> {
+        Ok(self.output.snapshot()?)
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        locked(&self.settings).1.clone()
+    }
+
+    pub(crate) fn set_rules(&self, rules: &Rules) {
+        let mut own = locked(&self.settings);
+        own.1.clone_from(rules);
+        self.stream.take_settings(settings(&own.0, rules, &self.store));
+        self.configured.notify_one();
+    }
+
+    /// Chooses the type of a column, and returns when the table has it. After a failure or a crash, the sealer goes on
+    /// with it.
+    pub(crate) fn pin(&self, pin: Pin, dir: &StreamsDir) -> Result<(), Error> {
+        let table = self.snapshot()?;
+        let pin = table.shape().iter().fold(pin, |pin, shape| shape.with_keys(pin));
+        {
+            let mut own = locked(&self.settings);
+            let mut description = own.0.clone();
+            description.pins.retain(|known| known.path() != pin.path());
+            description.pins.push(pin);
+            dir.describe(&self.table, &description)?;
+            self.stream.take_settings(settings(&description, &own.1, &self.store));
+            own.0 = description;
+        }
+        // A sealer with a new plan applies its pins first.
+        self.output.seal()?;
+        Ok(self.output.refresh()?)
+    }
+
+    /// Does work on its log or its store, unless it has ended. Afterwards a quiet log has no file handles.
+    pub(crate) fn step<T>(&self, work: impl FnOnce(&NamedStream) -> T) -> Option<T> {
+        let is_ended = self.is_ended.read().unwrap_or_else(PoisonError::into_inner);
+        let done = (!*is_ended).then(|| work(self));
+        if !self.is_awake.load(Ordering::Relaxed) {
+            self.stream.log().rest();
+        }
+        done
+    }
+
+    /// Waits for the steps that run, and closes the log.
+    pub(crate) fn end(&self) {
+        *self.is_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
+        self.close();
+    }
+
+    pub(crate) fn close(&self) {
+        if let Err(error) = self.stream.close() {
+            tracing::debug!(stream = self.name, %error, "its log had failed before it was closed");
+        }
+    }
+}
+
+fn settings(description: &Description, rules: &Rules, store: &Store) -> StreamSettings {
+    let source = Arc::new(OwnPlan::new(description, store, rules.seal_after));
+    let output = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
+    StreamSettings { keep: rules.keep.clone(), outputs: vec![output], followers: Vec::new() }
+}

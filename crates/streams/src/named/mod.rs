@@ -1,0 +1,416 @@
+//! `NamedStreams`: the streams that producers make by sending to them. Each has a log in one directory, and a table
+//! that shapes itself in one namespace of a store.
+
+mod claim;
+mod dir;
+mod flow;
+mod member;
+mod name;
+mod plan;
+mod room;
+mod start;
+mod tending;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use host::locked;
+use sealer::Pin;
+use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
+use tokio::time::{sleep, timeout};
+
+use crate::change::{Change, Changed};
+use crate::condition::{Concern, Condition};
+use crate::error::{Error, blocking};
+use crate::log::append::{Append, Appended};
+use crate::log::home::Home;
+pub use crate::named::claim::IfClaimed;
+pub(crate) use crate::named::claim::namespaces;
+pub use crate::named::dir::{Claimed, Identity};
+use crate::named::dir::{Description, StreamsDir};
+pub use crate::named::member::{Figures, NamedStream, Rules};
+use crate::named::name::expect_stream_name;
+pub use crate::named::name::{parse_namespace, table_of};
+use crate::named::plan::CHUNK_BYTES;
+pub(crate) use crate::named::plan::RECORDS;
+pub use crate::named::start::Site;
+use crate::named::tending::{Turns, tend};
+use crate::streams::Streams;
+use crate::tasks::Task;
+
+/// How many logs keep their file handles. The others take them for each write.
+const AWAKE_MAX: usize = 64;
+
+/// With more unsealed bytes than this, each append waits for the next chunk, but not longer than the time.
+const UNSEALED_BYTES_MAX: u64 = 4 * CHUNK_BYTES;
+const SLOWED_MAX: Duration = Duration::from_secs(2);
+
+/// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
+const ROOM_EVERY: Duration = Duration::from_millis(500);
+const CLAIM_EVERY: Duration = Duration::from_secs(10);
+
+/// How many streams can be made or removed at a time.
+const CHANGES_MAX: usize = 8;
+
+/// The named streams of a daemon. Their tasks run until the last clone is dropped. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct NamedStreams(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    site: Site,
+    dir: StreamsDir,
+    streams: Streams,
+    turns: Arc<Turns>,
+    state: Mutex<State>,
+    /// One of them is held while a stream is made or removed: always the same for one table.
+    changing: [Arc<Turn<()>>; CHANGES_MAX],
+    hasher: RandomState,
+    _watching: Task,
+}
+
+#[derive(Debug)]
+struct State {
+    rules: Rules,
+    /// By the names of their tables. Without a task once the namespace is lost.
+    members: BTreeMap<String, (Arc<NamedStream>, Option<Task>)>,
+    /// How many streams are being made.
+    making: usize,
+    /// The tables whose streams are removed, and whose files are not gone yet.
+    removed: BTreeSet<String>,
+    /// The tables whose descriptions cannot be read, with the reasons.
+    unreadable: BTreeMap<String, String>,
+    /// The streams that were used last, the newest at the end.
+    awake: VecDeque<Weak<NamedStream>>,
+    /// Who has taken the namespace over.
+    lost_to: Option<String>,
+}
+
+impl NamedStreams {
+    /// Opens the streams of a directory. The first start and a take-over wait for the store, and later ones do not.
+    /// It must not be called within a task.
+    ///
+    /// # Errors
+    /// [`Error::Claimed`] if another daemon has the directory or the namespace; [`Error::Invalid`] if the directory
+    /// has had another store or namespace; those of the disk and the store.
+    pub fn open(site: Site, rules: Rules, streams: &Streams) -> Result<NamedStreams, Error> {
+        let (dir, claim) = site.enter(streams.runtime())?;
+        let (found, removed) = (dir.streams()?, dir.removals()?.into_iter().collect());
+        let (members, unreadable, awake) = Default::default();
+        let state =
+            Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, lost_to: None });
+        let (turns, changing, hasher) = Default::default();
+        let (started, is_started) = tokio::sync::oneshot::channel();
+        let watching = Task::start(streams.runtime(), async move {
+            let Ok(own) = is_started.await else { return };
+            tokio::join!(watch_room(&own), watch_store(&own, claim));
+        });
+        let shared = Shared {
+            site,
+            dir,
+            streams: streams.clone(),
+            turns,
+            state,
+            changing,
+            hasher,
+            _watching: watching,
+        };
+        let named = NamedStreams(Arc::new(shared));
+        named.look_at_room();
+        for (table, description) in found {
+            match description {
+                Ok(description) => drop(named.start(table, description)),
+                Err(error) => drop(locked(&named.0.state).unreadable.insert(table, error.to_string())),
+            }
+        }
+        let _is_waited_for = started.send(Arc::downgrade(&named.0));
+        Ok(named)
+    }
+
+    fn start(&self, table: String, description: Description) -> Arc<NamedStream> {
+        let Shared { site, dir, streams, turns, state, .. } = &*self.0;
+        let places = (Home::Own(dir.log_of(&table)), site.store_of(&site.namespace, &table));
+        let mut state = locked(state);
+        let named = Arc::new(NamedStream::new((table.clone(), description), places, &state.rules, streams));
+        let task = Task::start(streams.runtime(), tend(Arc::clone(&named), Arc::clone(turns)));
+        state.members.insert(table, (Arc::clone(&named), Some(task)));
+        named
+    }
+
+    /// Returns where the streams and their tables are.
+    pub fn site(&self) -> &Site {
+        &self.0.site
+    }
+
+    /// Takes other rules.
+    pub fn configure(&self, rules: &Rules) {
+        if std::mem::replace(&mut locked(&self.0.state).rules, rules.clone()) != *rules {
+            self.all().iter().for_each(|named| named.set_rules(rules));
+        }
+    }
+
+    /// Returns all streams, in the order of their tables.
+    pub fn all(&self) -> Vec<Arc<NamedStream>> {
+        locked(&self.0.state).members.values().map(|(named, _)| Arc::clone(named)).collect()
+    }
+
+    /// Returns the stream of a table.
+    pub(crate) fn of_table(&self, table: &str) -> Option<Arc<NamedStream>> {
+        locked(&self.0.state).members.get(table).map(|(named, _)| Arc::clone(named))
+    }
+
+    /// Returns whether another daemon has taken the namespace over.
+    pub(crate) fn is_lost(&self) -> bool {
+        locked(&self.0.state).lost_to.is_some()
+    }
+
+    /// Returns a stream for use. It waits for nothing.
+    ///
+    /// # Errors
+    /// [`Error::NoStream`]; [`Error::Invalid`] if no stream can have this name.
+    pub fn get(&self, name: &str) -> Result<Arc<NamedStream>, Error> {
+        expect_stream_name(name)?;
+        let table = table_of(name);
+        match self.of_table(&table) {
+            Some(named) if named.name() == name => {
+                self.keep_awake(&named);
+                Ok(named)
+            }
+            Some(like) => {
+                Err(Error::NoStream(format!("there is no stream {name}, but there is {}", like.name())))
+            }
+            None => match locked(&self.0.state).unreadable.get(&table) {
+                Some(why) => Err(Error::Disk(why.clone())),
+                None => Err(Error::NoStream(format!("there is no stream {name}"))),
+            },
+        }
+    }
+
+    fn keep_awake(&self, named: &Arc<NamedStream>) {
+        if named.is_awake.load(Ordering::Relaxed) || named.is_awake.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let mut state = locked(&self.0.state);
+        state.awake.push_back(Arc::downgrade(named));
+        let is_crowded = state.awake.len() > AWAKE_MAX;
+        if let Some(oldest) = state.awake.pop_front_if(|_| is_crowded).and_then(|oldest| oldest.upgrade()) {
+            oldest.is_awake.store(false, Ordering::Relaxed);
+            self.0.streams.runtime().spawn_blocking(move || oldest.step(|_| ()));
+        }
+    }
+
+    /// Returns a stream for use, and makes it if there is none.
+    ///
+    /// # Errors
+    /// [`Error::NameTaken`], [`Error::TooManyStreams`], [`Error::Later`], and those of [`NamedStreams::get`].
+    pub async fn get_or_make(&self, name: &str) -> Result<Arc<NamedStream>, Error> {
+        match self.get(name) {
+            Err(Error::NoStream(_)) => {}
+            found => return found,
+        }
+        let (own, name, table) = (self.clone(), name.to_owned(), table_of(name));
+        let turn = self.turn_for(&table).await;
+        blocking(move || {
+            let made = own.make(&name, table).and_then(|()| own.get(&name));
+            drop(turn);
+            made
+        })
+        .await
+    }
+
+    fn make(&self, name: &str, table: String) -> Result<(), Error> {
+        {
+            let mut state = locked(&self.0.state);
+            match state.members.get(&table).map(|(named, _)| named.name()) {
+                Some(known) if known == name => return Ok(()),
+                Some(known) => {
+                    let what = format!(
+                        "the stream {name} would have the table {table}, which the stream {known} has"
+                    );
+                    return Err(Error::NameTaken(what));
+                }
+                None => state.expect_own()?,
+            }
+            if state.removed.contains(&table) {
+                return Err(Error::Later(format!(
+                    "the stream {name} was removed, and its store still has files of it"
+                )));
+            }
+            if state.members.len() + state.making >= state.rules.streams_max {
+                return Err(Error::TooManyStreams(state.rules.streams_max));
+            }
+            state.making += 1;
+        }
+        let description = Description { name: name.to_owned(), pins: Vec::new() };
+        let made = self.0.dir.make(&table, &description).map(|()| drop(self.start(table, description)));
+        locked(&self.0.state).making -= 1;
+        made
+    }
+
+    async fn turn_for(&self, table: &str) -> OwnedMutexGuard<()> {
+        let place = usize::from(self.0.hasher.hash_one(table).to_le_bytes()[0]) % CHANGES_MAX;
+        Arc::clone(self.0.changing.get(place).expect("the place is a remainder")).lock_owned().await
+    }
+
+    /// Appends records to a stream, which is made if there is none. If its sealer is far behind, this takes a while.
+    ///
+    /// # Errors
+    /// [`Error::Later`] if the disk is nearly full; [`Error::Claimed`] after a take-over; those of
+    /// [`NamedStreams::get_or_make`] and of [`Stream::change`](crate::Stream::change).
+    pub async fn append(&self, name: &str, append: Append) -> Result<Appended, Error> {
+        let bytes = append.body.len();
+        locked(&self.0.state).expect_own()?;
+        if !self.0.turns.room.take(bytes) {
+            return Err(Error::Later(self.lacks_room()));
+        }
+        let named = self.get_or_make(name).await?;
+        if locked(&named.flow).unsealed_bytes > UNSEALED_BYTES_MAX {
+            drop(timeout(SLOWED_MAX, named.sealed.notified()).await);
+        }
+        let Changed::Appended(appended) = named.stream().change(Change::Append(append)).await? else {
+            return Err(Error::Interrupted);
+        };
+        locked(&named.flow).add(appended.records, bytes as u64, self.0.streams.clock().monotonic());
+        // Other streams may have taken its place meanwhile, and its log has taken its handles again.
+        self.keep_awake(&named);
+        Ok(appended)
+    }
+
+    fn lacks_room(&self) -> String {
+        format!(
+            "the disk of {} is nearly full, and what is left is needed for sealing",
+            self.0.dir.root().display()
+        )
+    }
+
+    /// Chooses the type of a column, and returns when the table has it. The stream is made if there is none.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get_or_make`] and of the store. After a failure of the store, the sealer goes on with
+    /// the pin.
+    pub async fn pin(&self, name: &str, pin: Pin) -> Result<Arc<NamedStream>, Error> {
+        locked(&self.0.state).expect_own()?;
+        let (own, named) = (self.clone(), self.get_or_make(name).await?);
+        blocking(move || {
+            let gone = || Error::NoStream(format!("the stream {} was removed", named.name()));
+            named.step(|named| named.pin(pin, &own.0.dir)).ok_or_else(gone)?.map(|()| named)
+        })
+        .await
+    }
+
+    /// Removes a stream with its log and its table.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`]. [`Error::Later`] if the stream is gone, but the store still has files of it:
+    /// their removal is tried again.
+    pub async fn remove(&self, name: &str) -> Result<(), Error> {
+        let (own, turn) = (self.clone(), self.turn_for(&table_of(name)).await);
+        let named = self.get(name)?;
+        blocking(move || {
+            let (table, _turn) = (&named.table, turn);
+            locked(&own.0.state).expect_own()?;
+            locked(&own.0.state).members.remove(table);
+            named.end();
+            if let Err(error) = own.0.dir.begin_removal(table) {
+                // Nobody knows whether it is removed until the next start.
+                locked(&own.0.state).unreadable.insert(table.clone(), error.to_string());
+                return Err(error);
+            }
+            locked(&own.0.state).removed.insert(table.clone());
+            own.finish_removal(table).map_err(|error| {
+                Error::Later(format!(
+                    "the stream is gone, and its files go when the store lets them: {error}"
+                ))
+            })
+        })
+        .await
+    }
+
+    /// The caller has the table's turn.
+    fn finish_removal(&self, table: &str) -> Result<(), Error> {
+        let Shared { site, dir, state, .. } = &*self.0;
+        if locked(state).removed.contains(table) {
+            site.store.place().remove_folder(&format!("{}/{table}", site.namespace))?;
+            dir.end_removal(table)?;
+            locked(state).removed.remove(table);
+        }
+        Ok(())
+    }
+
+    fn look_at_room(&self) {
+        self.0.dir.space().into_iter().for_each(|space| self.0.turns.room.note(space));
+    }
+
+    /// Returns what needs care. It waits for nothing.
+    pub fn health(&self) -> Vec<Condition> {
+        let state = locked(&self.0.state);
+        if let Some(taken) = &state.lost_to {
+            return vec![Concern::NamespaceLost.because(format!("this daemon takes no records: {taken}"))];
+        }
+        let unreadable = state.unreadable.iter();
+        let mut conditions: Vec<_> = unreadable
+            .map(|(table, why)| {
+                Concern::LogAway.because(format!("the stream of {table} cannot be opened: {why}"))
+            })
+            .collect();
+        drop(state);
+        conditions.extend(self.0.turns.room.is_full().then(|| Concern::LogFull.because(self.lacks_room())));
+        conditions.extend(self.all().iter().flat_map(|named| named.stream().health()));
+        conditions
+    }
+
+    /// Ends all tasks, and closes the logs. It may wait for the disk, but not for the store.
+    pub fn close(&self) {
+        let members = std::mem::take(&mut locked(&self.0.state).members);
+        let mut all: Vec<_> = members.into_values().map(|(named, _)| named).collect();
+        // Only these can have records that are not durable yet, and there may be no time for the others.
+        all.sort_by_key(|named| !named.is_awake.load(Ordering::Relaxed));
+        for named in all {
+            named.close();
+        }
+    }
+}
+
+impl State {
+    fn expect_own(&self) -> Result<(), Error> {
+        self.lost_to.clone().map_or(Ok(()), |taken| Err(Error::Claimed(taken)))
+    }
+}
+
+async fn watch_room(own: &Weak<Shared>) {
+    while let Some(own) = own.upgrade().map(NamedStreams) {
+        drop(tokio::task::spawn_blocking(move || own.look_at_room()).await);
+        sleep(ROOM_EVERY).await;
+    }
+}
+
+/// Notices a take-over, and finishes the removals that a failure or a crash has interrupted.
+async fn watch_store(own: &Weak<Shared>, claim: u64) {
+    while let Some(own) = own.upgrade().map(NamedStreams) {
+        let site = own.0.site.clone();
+        match blocking(move || claim::successor(&site.store, &site.namespace, claim)).await {
+            Ok(Some(taken)) => {
+                tracing::warn!("{taken}: this one takes no more records, and seals none");
+                let mut state = locked(&own.0.state);
+                state.lost_to = Some(taken);
+                state.members.values_mut().for_each(|(_, task)| *task = None);
+                return;
+            }
+            Ok(None) => {
+                let removed = locked(&own.0.state).removed.clone();
+                for table in removed {
+                    let (own, turn) = (own.clone(), own.turn_for(&table).await);
+                    let _tried_again =
+                        blocking(move || own.finish_removal(&table).map(|()| drop(turn))).await;
+                }
+            }
+            // The sealers report a store that fails.
+            Err(_) => {}
+        }
+        drop(own);
+        sleep(CLAIM_EVERY).await;
+    }
+}

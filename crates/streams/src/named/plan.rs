@@ -1,0 +1,76 @@
+//! The plan of a named stream: one table that shapes itself, in a folder of the daemon's store.
+
+use std::time::Duration;
+
+use sealer::{Columns, Cut, Error, Filter, Finality, Late, Layout, Numbering, Plan, Retain, Store, Table};
+
+use crate::named::dir::Description;
+use crate::output::{Event, PlanSource};
+
+/// What the table of a stream is called within its store.
+pub(crate) const RECORDS: &str = "records";
+
+/// Records of so many bytes are sealed, however young they are.
+pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
+
+/// Small records take memory and time besides their bytes.
+const CHUNK_RECORDS: u64 = 1_000_000;
+
+#[derive(Debug)]
+pub(crate) struct OwnPlan {
+    pub(crate) plan: Plan,
+    store: Store,
+}
+
+impl OwnPlan {
+    pub(crate) fn new(
+        Description { name, pins }: &Description,
+        store: &Store,
+        seal_after: Duration,
+    ) -> OwnPlan {
+        let (file, columns) = (format!("{RECORDS}.parquet"), Columns::auto(pins));
+        let plan = Plan {
+            dataset: name.clone(),
+            store: store.url().to_owned(),
+            cut: Cut { records: Some(CHUNK_RECORDS), bytes: CHUNK_BYTES, age: Some(seal_after) },
+            first_block: 0,
+            numbering: Numbering::OnePerBlock,
+            finality: Finality::Lag(0),
+            late: Late::Stop,
+            parent: None,
+            layout: Layout::Loghold,
+            retain: Retain::All,
+            consumer: "sealer".to_owned(),
+            tables: vec![Table { type_no: None, filter: Filter::default(), file, columns }],
+        };
+        OwnPlan { plan, store: store.clone() }
+    }
+}
+
+impl PlanSource for OwnPlan {
+    fn plan(&self) -> Result<Plan, Error> {
+        Ok(self.plan.clone())
+    }
+
+    fn store(&self, _: &Plan) -> Result<Store, Error> {
+        Ok(self.store.clone())
+    }
+
+    /// The store was checked when the namespace was claimed.
+    fn is_store_trusted(&self) -> bool {
+        true
+    }
+
+    fn report(&self, event: Event<'_>) {
+        let stream = self.plan.dataset.as_str();
+        match event {
+            Event::Sealed(chunk, _) => {
+                tracing::debug!(stream, last = chunk.last_transid, "records were sealed");
+            }
+            Event::Retrying(error) | Event::Failed(error, _) => {
+                tracing::warn!(stream, %error, "sealing has failed, and is tried again");
+            }
+            Event::Began(_) | Event::Overtaken | Event::Unplaced(_) => {}
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! `Room`: how much the disk of the streams can still take.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use host::Space;
+
+/// Appends leave this much free, or a tenth of a small disk. Sealing and trimming need it to make room again.
+const RESERVE_BYTES: u64 = 1 << 30;
+
+#[derive(Debug)]
+pub(crate) struct Room {
+    /// The free bytes beyond the reserve at the last look, less those appended since.
+    left: AtomicI64,
+    reserve: AtomicI64,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        Room { left: i64::MAX.into(), reserve: 0.into() }
+    }
+}
+
+impl Room {
+    pub(crate) fn note(&self, Space { free, total }: Space) {
+        let [free, reserve] =
+            [free, RESERVE_BYTES.min(total / 10)].map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+        self.reserve.store(reserve, Ordering::Relaxed);
+        self.left.store(free - reserve, Ordering::Relaxed);
+    }
+
+    /// Takes room for an append, and returns whether there was some.
+    pub(crate) fn take(&self, bytes: usize) -> bool {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        let less = |left: i64| (left >= bytes).then(|| left - bytes);
+        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+    }
+
+    /// Returns whether sealed records should leave the logs early.
+    pub(crate) fn is_short(&self) -> bool {
+        self.left.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed).saturating_mul(2)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.left.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed) / 16
+    }
+}
