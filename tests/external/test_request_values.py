@@ -120,9 +120,9 @@ def test_an_append_with_a_header_that_cannot_be_obeyed_is_refused(log: ServedLog
     assert log.ids() == ALL
 
 
-def test_a_compressed_body_is_refused(log: ServedLog) -> None:
+def test_a_compression_that_is_not_undone_is_refused(log: ServedLog) -> None:
     operator, packed = log.serve(), gzip.compress(b"[]\n")
-    assert operator.ask("/v1/log/records", 415, "POST", packed, Content_Type=LINES, Content_Encoding="gzip")["code"] == "unsupported"
+    assert operator.ask("/v1/log/records", 415, "POST", packed, Content_Type=LINES, Content_Encoding="br")["code"] == "unsupported"
     operator.ask("/v1/assignment", 415, "PUT", packed, Content_Encoding="gzip")
     chunks = b"%x\r\n%s\r\n0\r\n\r\n" % (len(packed), packed)
     assert send(operator.address, "POST", "/v1/log/records", [("Transfer-Encoding", b"gzip, chunked")], chunks)[0] == 415

@@ -108,14 +108,16 @@ impl Tokens {
         is_allowed().then_some(is_allowed)
     }
 
-    /// Returns the scopes of the token in a request. Log shippers send it as the password of any user.
+    /// Returns the scopes of the token in a request. Log shippers send it as the password of any user, or as
+    /// a user without a password.
     ///
     /// Digests are compared, so that the response time reveals nothing about a token.
     pub(super) fn scopes(&self, headers: &HeaderMap) -> Option<Scopes> {
         let (scheme, given) = header(headers, AUTHORIZATION)?.split_once(' ')?;
         let digest = if scheme.eq_ignore_ascii_case("basic") {
             let pair = String::from_utf8(BASE64.decode(given.trim()).ok()?).ok()?;
-            Sha256::digest(pair.split_once(':')?.1)
+            let (user, password) = pair.split_once(':')?;
+            Sha256::digest(if password.is_empty() { user } else { password })
         } else {
             scheme.eq_ignore_ascii_case("bearer").then(|| Sha256::digest(given.trim()))?
         };
@@ -140,6 +142,8 @@ mod tests {
             allowed(&format!("Basic {}", BASE64.encode("me:bbbbbbbbbbbbbbbb"))),
             Some([true, true, false])
         );
+        assert_eq!(allowed(&format!("Basic {}", BASE64.encode("cccccccccccccccc:"))), Some([true; 3]));
+        assert_eq!(allowed(&format!("Basic {}", BASE64.encode("cccccccccccccccc:wrong"))), None);
         assert_eq!(allowed("Bearer cccccccccccccccc"), Some([true; 3]));
         assert_eq!(allowed("Bearer dddddddddddddddd"), Some([true; 3]));
         assert_eq!(allowed("Bearer append"), None);

@@ -27,7 +27,7 @@ const UNWANTED_BYTES_MAX: usize = 64 << 10;
 const UNIT: usize = 1 << 10;
 const LARGE_UNITS: u32 = 128 << 10;
 const SMALL_UNITS: u32 = 32 << 10;
-const SMALL_BYTES_MAX: usize = 64 << 10;
+pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// A body is in memory twice until it is written: as it came, and as the log takes it.
 const COPIES: usize = 2;

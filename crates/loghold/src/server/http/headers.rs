@@ -6,6 +6,7 @@ use hyper::header::{
     ACCEPT, CONTENT_ENCODING, CONTENT_RANGE, HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH,
     IF_UNMODIFIED_SINCE, TRANSFER_ENCODING,
 };
+use intake::Packing;
 
 use crate::server::http::reply::Problem;
 
@@ -54,6 +55,15 @@ pub(super) fn expect_plain_body(headers: &HeaderMap) -> Result<(), Problem> {
         }
     }
     Ok(())
+}
+
+/// Returns how the body is compressed. Fails if it is encoded in a way that cannot be undone.
+pub(super) fn packing(headers: &HeaderMap) -> Result<Option<Packing>, Problem> {
+    if let Some(coding) = items(headers, &TRANSFER_ENCODING).iter().find(|coding| *coding != "chunked") {
+        let detail = format!("a body with the {TRANSFER_ENCODING} {coding} cannot be read here");
+        return Err(Problem::new("unsupported", detail).hint("name a compression in Content-Encoding"));
+    }
+    Ok(Packing::parse(&items(headers, &CONTENT_ENCODING))?)
 }
 
 /// Fails if a change is to be made only under a condition, or only in part. No path can do that.

@@ -20,9 +20,8 @@ use crate::exit::Failure;
 use crate::path_report::PathReport;
 use crate::protocol::{Appended, FRAMES, Trimmed};
 use crate::server::http::call::{Call, Client, blocking};
-use crate::server::http::headers::{
-    IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, expect_plain_body, parsed, single,
-};
+use crate::server::http::headers::{IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parsed, single};
+use crate::server::http::intake::unpacked;
 use crate::server::http::log_stream::{RUNS_BEHIND_MAX, RecordStream, Wanted};
 use crate::server::http::parameters::{
     Age, Beginning, Count, Nothing, Record, Rule, Safety, Size, Switch, TypeNo, is_on,
@@ -213,7 +212,6 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
 
 pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
     let (stream, Call { api, headers, body, client, .. }) = (stream_of(&call), call);
-    expect_plain_body(&headers)?;
     let (form, key, stream) =
         (form_of(&headers)?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned), stream?);
     let bytes_max = match client {
@@ -221,7 +219,7 @@ pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<A
         // Clients at the network address may send less, because the body is kept in memory.
         Client::Anybody => rtrans::Options::default().record_bytes_max,
     };
-    let (body, mut share) = api.bodies.read(&headers, body, bytes_max as usize).await?;
+    let (body, mut share) = unpacked(&api, &headers, body, bytes_max as usize).await?;
     let append = Append {
         type_no: appending.type_no.map_or(0, |kind| kind.0),
         level: appending.durability.map(|level| level.0).unwrap_or_default().into(),

@@ -10,6 +10,7 @@ mod headers;
 mod history;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod hold;
+mod intake;
 mod log;
 mod log_stream;
 mod metrics;

@@ -1,0 +1,87 @@
+//! `Dialect`: finds the delimiter and the header of CSV in its first rows.
+
+use crate::csv::cell::Cell;
+use crate::csv::row::Rows;
+use crate::window::Window;
+
+/// If several delimiters fit equally well, the last one counts. Cells have commas more often than tabs.
+const DELIMITERS: [u8; 4] = [b'|', b',', b';', b'\t'];
+
+/// The number of rows that are looked at, and how many of them may be titles above the header.
+const ROWS_MAX: usize = 32;
+const TITLES_MAX: usize = 10;
+
+/// In input of an unknown format, a longer cell or one with more words is taken for text, not for a column's name.
+const NAME_BYTES_MAX: usize = 64;
+const NAME_WORDS_MAX: usize = 5;
+
+#[derive(Debug)]
+pub(super) struct Dialect {
+    pub(super) delimiter: u8,
+    /// The number of rows with values above the header.
+    pub(super) titles: usize,
+    header: Vec<String>,
+    /// How many of the rows below the header have as many cells as it has, and how many do not.
+    fitting: usize,
+    unfitting: usize,
+}
+
+impl Dialect {
+    /// Waits for two lines, and looks at all that has come with them.
+    pub(super) fn find(window: &mut Window<'_>) -> Dialect {
+        window.look(|head| lines(head) >= 2);
+        // A read that fills the buffer shows that more has come.
+        while lines(window.ahead()) < ROWS_MAX && window.is_full() && window.fill() {}
+        let head = window.ahead();
+        let end = head.iter().rposition(|byte| b"\r\n".contains(byte)).filter(|_| window.is_full());
+        let head = head.get(..end.unwrap_or(head.len())).unwrap_or_default();
+        let tried = DELIMITERS.into_iter().filter_map(|delimiter| Dialect::with(head, delimiter));
+        let best = tried.max_by_key(|dialect| (dialect.fitting + 1, dialect.header.len()));
+        best.unwrap_or(Dialect::plain(b','))
+    }
+
+    /// Returns the dialect of a file whose first row is the header.
+    pub(super) fn plain(delimiter: u8) -> Dialect {
+        Dialect { delimiter, titles: 0, header: Vec::new(), fitting: 0, unfitting: 0 }
+    }
+
+    /// Returns whether input of an unknown format is CSV beyond reasonable doubt.
+    pub(super) fn is_convincing(&self) -> bool {
+        self.fitting > self.unfitting && self.header.iter().all(|name| is_name(name))
+    }
+
+    fn with(head: &[u8], delimiter: u8) -> Option<Dialect> {
+        let (mut window, mut rows) = (Window::new(Box::new(head), head.len()), Rows::new(delimiter));
+        let mut all: Vec<Vec<String>> = Vec::new();
+        while all.len() < ROWS_MAX && rows.advance(&mut window) == Ok(true) {
+            all.push(rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect());
+        }
+        let titles = all
+            .iter()
+            .take(TITLES_MAX + 1)
+            .position(|row| row.iter().skip(1).any(|cell| !cell.is_empty()))?;
+        let (header, below) = all.get(titles..)?.split_first()?;
+        let fitting = below.iter().filter(|row| row.len() == header.len()).count();
+        let dialect =
+            Dialect { delimiter, titles, header: header.clone(), fitting, unfitting: below.len() - fitting };
+        // Otherwise a file with one column would lose its rows down to the first that has a delimiter.
+        let is_header =
+            || dialect.fitting > dialect.unfitting && !header.iter().any(|name| Cell::of(name).is_data());
+        (titles == 0 || is_header()).then_some(dialect)
+    }
+}
+
+/// Returns whether a cell could name a column. Lines of logs have times, paths and brackets.
+pub(super) fn is_name(cell: &str) -> bool {
+    let is_year = Cell::of(cell) == Cell::Year;
+    cell.len() <= NAME_BYTES_MAX
+        && cell.split_whitespace().count() <= NAME_WORDS_MAX
+        && (is_year || !cell.starts_with(|first: char| first.is_ascii_digit() || "[<".contains(first)))
+        && !cell.contains([':', '='])
+}
+
+fn lines(head: &[u8]) -> usize {
+    let mut parts = head.split(|byte| b"\r\n".contains(byte));
+    parts.next_back();
+    parts.filter(|line| !line.is_empty()).count()
+}

@@ -1,0 +1,136 @@
+//! `Rows`: divides CSV into rows and cells. It refuses the quotes that a lenient parser would misread.
+
+use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
+
+use crate::error::Error;
+use crate::window::Window;
+
+/// The most cells of a row. A sheet of Excel has as many columns.
+const CELLS_MAX: usize = 16_384;
+
+#[derive(Debug)]
+pub(super) struct Rows {
+    parser: Reader,
+    delimiter: u8,
+    /// The cells of the current row, one after the other, and where each ends.
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    count: usize,
+    /// The line on which the current row begins.
+    pub(super) line: u64,
+    was_after_return: bool,
+}
+
+impl Rows {
+    pub(super) fn new(delimiter: u8) -> Rows {
+        let parser = ReaderBuilder::new().delimiter(delimiter).build();
+        Rows {
+            parser,
+            delimiter,
+            bytes: vec![0; 256],
+            ends: vec![0; 16],
+            count: 0,
+            line: 0,
+            was_after_return: false,
+        }
+    }
+
+    /// Reads the next row that has a value. Returns whether there is one.
+    pub(super) fn advance(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
+        while self.read(window)? {
+            if self.cells().any(|cell| !cell.trim_ascii().is_empty()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn cells(&self) -> impl Iterator<Item = &[u8]> {
+        self.ends
+            .iter()
+            .take(self.count)
+            .scan(0, |start, &end| self.bytes.get(std::mem::replace(start, end)..end))
+    }
+
+    fn read(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
+        window.begin();
+        while let Some(b'\n' | b'\r') = window.peek() {
+            window.advance(1);
+            self.count_lines(window);
+            window.begin();
+        }
+        let mut written = 0;
+        (self.count, self.line) = (0, window.line());
+        loop {
+            window.peek();
+            window.expect_sound(0).map_err(|error| self.with_cause(error))?;
+            let bytes = self.bytes.get_mut(written..).unwrap_or_default();
+            let ends = self.ends.get_mut(self.count..).unwrap_or_default();
+            let (result, read, bytes, ends) = self.parser.read_record(window.ahead(), bytes, ends);
+            window.advance(read);
+            (written, self.count) = (written + bytes, self.count + ends);
+            match result {
+                ReadRecordResult::InputEmpty => {}
+                ReadRecordResult::OutputFull => self.bytes.resize(2 * self.bytes.len(), 0),
+                ReadRecordResult::OutputEndsFull if self.count > CELLS_MAX => {
+                    return Err(Error::Broken(format!(
+                        "line {}: a row has more than {CELLS_MAX} cells",
+                        self.line
+                    )));
+                }
+                ReadRecordResult::OutputEndsFull => self.ends.resize(2 * self.ends.len(), 0),
+                ReadRecordResult::Record => break,
+                ReadRecordResult::End => return Ok(false),
+            }
+        }
+        if let Some(fault) = quote_fault(window.record(), self.delimiter) {
+            return Err(Error::Broken(format!("line {}: {fault}", self.line)));
+        }
+        self.count_lines(window);
+        Ok(true)
+    }
+
+    /// Counts the line ends in the window's record, which are LF, CRLF or CR.
+    fn count_lines(&mut self, window: &mut Window<'_>) {
+        let mut lines = 0;
+        for &byte in window.record() {
+            lines += u64::from(byte == b'\r' || byte == b'\n' && !self.was_after_return);
+            self.was_after_return = byte == b'\r';
+        }
+        window.count_lines(lines);
+    }
+
+    fn with_cause(&self, error: Error) -> Error {
+        match error {
+            Error::TooLarge(_) => {
+                Error::TooLarge(format!("{error}: a quote in line {} may not be closed", self.line))
+            }
+            other => other,
+        }
+    }
+}
+
+/// Returns what is wrong with the quotes of a row. A quote that is left open would swallow the following rows.
+fn quote_fault(row: &[u8], delimiter: u8) -> Option<&'static str> {
+    let mut quotes = memchr::memchr_iter(b'"', row);
+    while let Some(opening) = quotes.next() {
+        if opening > 0 && row.get(opening - 1) != Some(&delimiter) {
+            continue;
+        }
+        let after = loop {
+            let Some(quote) = quotes.next() else { return Some("a quote is not closed") };
+            match row.get(quote + 1..).unwrap_or_default() {
+                [b'"', ..] => quotes.next(),
+                after => break after,
+            };
+        };
+        if after
+            .iter()
+            .find(|byte| **byte != b' ')
+            .is_some_and(|byte| ![delimiter, b'\r', b'\n'].contains(byte))
+        {
+            return Some("a cell goes on after its closing quote: write a quote within a cell as \"\"");
+        }
+    }
+    None
+}

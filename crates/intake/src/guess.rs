@@ -1,0 +1,68 @@
+//! Recognises the encoding and the format of input by its beginning.
+
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+
+use crate::error::Error;
+use crate::json::Json;
+use crate::window::{BYTES_USUAL, Window};
+
+/// Files that people try to send, by their first bytes, with what to do instead.
+const FOREIGN: [(&[u8], &str); 8] = [
+    (b"PK\x03\x04", "a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV"),
+    (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
+    (b"PAR1\x15", "a Parquet file: export its rows as JSON"),
+    (b"\xfd7zXZ", "compressed with xz: unpack it, or use gzip or zstd"),
+    (b"BZh91AY", "compressed with bzip2: unpack it, or use gzip or zstd"),
+    (b"\x04\x22\x4d\x18", "compressed with LZ4: unpack it, or use gzip or zstd"),
+    (b"\x1f\x8b", "compressed twice: compress it only once"),
+    (b"<?xml", "XML: convert it to JSON"),
+];
+
+/// Binary formats have a zero among so many bytes. A log may have zeros further on, where a crash left a hole.
+const BINARY_BYTES_MAX: usize = 512;
+
+/// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
+pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
+    match head {
+        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some(UTF_16LE),
+        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some(UTF_16BE),
+        _ => Encoding::for_bom(head).map(|(encoding, _)| encoding),
+    }
+}
+
+/// Fails if decoded input is no text.
+pub(crate) fn expect_text(head: &[u8]) -> Result<(), Error> {
+    let is_binary = head.iter().take(BINARY_BYTES_MAX).any(|byte| *byte == 0);
+    let known = FOREIGN.iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, what)| *what);
+    match known.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
+        Some(what) => Err(Error::Unsupported(format!("the input is {what}"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns whether there is a whole line that is not blank.
+pub(crate) fn has_line(head: &[u8]) -> bool {
+    head.trim_ascii_start().contains(&b'\n')
+}
+
+/// Returns whether text is meant as JSON. Lines of logs also begin with brackets: `[INFO] ready`.
+pub(crate) fn is_json(head: &[u8]) -> bool {
+    let head = head.trim_ascii_start();
+    let second = head.get(1..).unwrap_or_default().trim_ascii_start().first();
+    match (head.first(), second) {
+        (Some(b'{'), Some(b'"' | b'}') | None) | (Some(b'['), Some(b'{') | None) | (Some(0x1e), _) => true,
+        (Some(b'['), _) => {
+            let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let (mut window, mut json) = (Window::new(Box::new(line), 2 * BYTES_USUAL), Json::default());
+            loop {
+                match json.next(&mut window) {
+                    Ok(Some(_)) => {}
+                    Ok(None) => return true,
+                    // The array goes on in the next line.
+                    Err(_) => return window.peek().is_none(),
+                }
+            }
+        }
+        _ => false,
+    }
+}

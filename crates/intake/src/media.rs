@@ -1,0 +1,72 @@
+//! `Media`: what the media type of a request says about its body.
+
+use encoding_rs::{Encoding, UTF_8};
+
+use crate::error::Error;
+use crate::format::{Declared, Format};
+
+const ACCEPTED: &str = "application/json, application/x-ndjson, text/csv, text/plain, or \
+                        application/octet-stream for one record of bytes";
+
+/// What a body is, by its media type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Media {
+    /// One record of bytes.
+    Whole,
+    /// Records that each follow their length.
+    Frames,
+    /// Text, which [`lines`](crate::lines) divides.
+    Text(Declared),
+}
+
+impl Media {
+    /// Reads the value of `Content-Type`. An empty one stands for a request without that header.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] for a type or a character set that would be misread.
+    pub fn parse(content_type: &str) -> Result<Media, Error> {
+        let given = content_type.to_ascii_lowercase();
+        let mut parts = given.split(';').map(str::trim);
+        let kind = parts.next().unwrap_or_default();
+        let (family, name) = kind.split_once('/').unwrap_or((kind, ""));
+        let format = match (family, name.strip_prefix("x-").unwrap_or(name)) {
+            ("application", "octet-stream") => return Ok(Media::Whole),
+            ("application", "loghold-records") => return Ok(Media::Frames),
+            // Clients choose the first types by themselves, so those say nothing about the body.
+            ("", "")
+            | ("application", "www-form-urlencoded" | "gzip" | "zstd")
+            | (
+                "application" | "text",
+                "json" | "ndjson" | "jsonl" | "jsonlines" | "json-lines" | "json-seq",
+            ) => Format::Json,
+            ("application", name) if name.ends_with("+json") || name.ends_with("+ndjson") => Format::Json,
+            ("application" | "text", "csv" | "tsv" | "tab-separated-values") => Format::Csv,
+            ("text", "plain") => Format::JsonOrLines,
+            ("text", "log") => Format::Lines,
+            _ => {
+                return Err(Error::Unsupported(format!(
+                    "a body of the type {kind} cannot be read: send {ACCEPTED}"
+                )));
+            }
+        };
+        let mut charset = None;
+        for (name, value) in parts.filter_map(|part| part.split_once('=')) {
+            match (name.trim(), value.trim().trim_matches('"')) {
+                // Clients that name ASCII often send UTF-8, which includes it.
+                ("charset", "us-ascii" | "ascii") => {}
+                ("charset", label) => {
+                    let unknown =
+                        || Error::Unsupported(format!("the charset {label} cannot be read: send UTF-8"));
+                    charset = Some(Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(unknown)?);
+                }
+                ("header", "absent") => {
+                    return Err(Error::Unsupported(
+                        "CSV needs a first row that names the columns".to_owned(),
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(Media::Text(Declared { format, charset: charset.filter(|charset| *charset != UTF_8) }))
+    }
+}
