@@ -11,6 +11,7 @@ pub(crate) mod relay;
 mod scope;
 pub(crate) mod sealing;
 pub(crate) mod serve;
+pub(crate) mod stream;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -128,6 +129,18 @@ pub(crate) enum OutputFormat {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Append JSON, CSV or lines of text to a stream
+    #[command(after_help = stream::APPEND_HELP)]
+    Append(stream::AppendArguments),
+    #[command(after_help = stream::SQL_HELP, about = "Query the tables of streams with DuckDB")]
+    Sql(stream::SqlArguments),
+    /// Print the last records of a stream, and follow it
+    Tail(stream::TailArguments),
+    /// List the streams with their rows, rate, lag and size
+    Streams(stream::ServerArguments),
+    /// Show a stream's columns, choose their types, or remove the stream
+    #[command(subcommand, arg_required_else_help = true)]
+    Stream(stream::StreamCommand),
     /// Manage local chunks
     #[command(subcommand, arg_required_else_help = true)]
     Chunk(ChunkCommand),

@@ -4,7 +4,9 @@ use std::process::ExitCode;
 
 use crate::args::log::LogCommand;
 use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, OutputFormat};
-use crate::commands::{apply, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, with};
+use crate::commands::{
+    apply, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
+};
 use crate::exit::{Failure, Outcome};
 use crate::settings::Settings;
 use crate::{config, server};
@@ -14,19 +16,24 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
     let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
     let prints_records = match &arguments.command {
         Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
-        command => matches!(command, Command::Read(_)),
+        command => matches!(command, Command::Read(_) | Command::Tail(_)),
     };
     // The raw format has nothing but bytes, which makes sense only for records.
     if settings.format == OutputFormat::Raw && !prints_records {
         return Err(Failure::usage(
-            "-o raw is for records: `loghold log read`, `loghold log tail` and `loghold read`",
+            "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
         ));
     }
-    // The command that `with` starts would inherit the higher limit, and may not be able to deal with it.
-    if !matches!(arguments.command, Command::With(_)) {
+    // The command that `with` or `sql` starts would inherit the higher limit, and may not be able to deal with it.
+    if !matches!(arguments.command, Command::With(_) | Command::Sql(_)) {
         host::allow_handles();
     }
     let exit = match arguments.command {
+        Command::Append(arguments) => stream::append::run(&arguments, &settings),
+        Command::Sql(arguments) => stream::sql::run(&arguments, &settings),
+        Command::Tail(arguments) => stream::tail::run(&arguments, &settings),
+        Command::Streams(server) => stream::list::run(&server, &settings),
+        Command::Stream(command) => stream::run(&command, &settings),
         Command::Chunk(command) => chunk::run(command, settings),
         Command::Apply(arguments) => apply::run(arguments, &settings),
         Command::Files(arguments) => chunk::run(ChunkCommand::Files(arguments), settings),

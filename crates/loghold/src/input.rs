@@ -52,7 +52,7 @@ pub(crate) fn shown(path: &Path) -> String {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's own file is no part of the hold's disk")]
-fn open(path: &Path) -> io::Result<std::fs::File> {
+pub(crate) fn open(path: &Path) -> io::Result<std::fs::File> {
     std::fs::File::open(path)
 }
 

@@ -76,7 +76,7 @@ impl From<streams::Trimmed> for Trimmed {
 /// A problem, as it is read by the command that sent the request.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Refusal {
-    code: String,
+    pub(crate) code: String,
     detail: String,
     hint: Option<String>,
 }

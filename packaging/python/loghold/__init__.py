@@ -1,8 +1,12 @@
-"""Asks a running `loghold serve --http` for files, leases and records.
+"""Asks a running `loghold serve --http` for streams, files, leases and records.
 
     import loghold
 
     hold = loghold.Hold()                                   # http://127.0.0.1:9700, or LOGHOLD_HTTP
+    orders = hold.stream("orders")
+    orders.append({"id": 7, "total": 19.99})                # the first append makes the stream and its table
+    print(orders.frame())                                   # a frame of Polars, with the record already in it
+
     with hold.scan("blocks", 5000, 15000, table="logs") as logs:
         print(logs.select("address").unique().collect())    # a lazy frame of Polars; a lease holds its files
 
@@ -16,6 +20,8 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import datetime
+import decimal
 import http.client
 import json
 import os
@@ -24,12 +30,12 @@ import time
 import typing
 import urllib.parse
 import uuid
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 if typing.TYPE_CHECKING:
     import polars
 
-__all__ = ["Hold", "Problem", "Record"]
+__all__ = ["Hold", "Problem", "Record", "Stream"]
 
 T = typing.TypeVar("T")
 
@@ -37,6 +43,9 @@ ADDRESS = "http://127.0.0.1:9700"
 
 # The statuses with which a proxy says that the server behind it does not answer.
 GATEWAY_STATUSES = (502, 503, 504)
+
+# `Stream.extend` sends a batch when it has this size.
+BATCH_BYTES = 2 << 20
 
 
 class Problem(Exception):
@@ -78,6 +87,10 @@ class Hold:
             raise ValueError("an address has the form http://host:port/path or https://host:port/path, and a token is given by itself")
         self._token = token or os.environ.get("LOGHOLD_HTTP_TOKEN")
         self._timeout = timeout
+
+    def stream(self, name: str) -> Stream:
+        """The stream of this name. It does not have to exist before its first append."""
+        return Stream(self, name)
 
     def find(self, dataset: str, block: int) -> dict[str, typing.Any]:
         """The chunk that holds a block."""
@@ -221,6 +234,94 @@ class Hold:
             with answer:
                 raise _problem_of(answer)
         return contextlib.closing(answer)
+
+
+class Stream:
+    """A stream of `loghold serve DIR`, and its table. `Hold.stream` returns it."""
+
+    def __init__(self, hold: Hold, name: str) -> None:
+        self.name = name
+        self._hold, self._path = hold, f"streams/{urllib.parse.quote(name, safe='')}"
+
+    def append(self, *records: Mapping[str, object] | bytes) -> int:
+        """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server is busy.
+
+        A mapping becomes JSON: times and dates in RFC 3339, and a `Decimal` or `UUID` as text. Bytes are stored as they are.
+        """
+        if not records:
+            raise ValueError("give at least one record")
+        return self._send(b"".join(map(_framed, records)))
+
+    def extend(self, records: Iterable[Mapping[str, object] | bytes]) -> int:
+        """Appends any number of records in batches, and gives their number. After an exception, the earlier batches are there."""
+        batch, count = bytearray(), 0
+        for frame in map(_framed, records):
+            if batch and len(batch) + len(frame) > BATCH_BYTES:
+                self._send(bytes(batch))
+                batch.clear()
+            batch += frame
+            count += 1
+        if batch:
+            self._send(bytes(batch))
+        return count
+
+    def scan(self, key: str | None = None) -> polars.LazyFrame:
+        """A lazy frame of the table, with all records up to this call. It needs polars and pyiceberg.
+
+        If the server has `--keys`, `key` or LOGHOLD_CATALOG_KEY is "ACCESS_KEY:SECRET".
+        """
+        import polars
+        from pyiceberg.catalog.rest import RestCatalog
+
+        name = self._hold._json("GET", self._path, {})["table"]
+        engines = urllib.parse.urlsplit(self._hold._json("GET", "streams", {})["engines"])
+        if engines.hostname in ("0.0.0.0", "::"):
+            # The catalog listens on all addresses of the server's machine.
+            host = self._hold._url.hostname or ""
+            engines = engines._replace(netloc=f"[{host}]:{engines.port}" if ":" in host else f"{host}:{engines.port}")
+        uri = engines.geturl().rstrip("/")
+        key = key or os.environ.get("LOGHOLD_CATALOG_KEY")
+        access = {"credential": key, "oauth2-server-uri": f"{uri}/v1/oauth/tokens"} if key else {}
+        table = RestCatalog("loghold", uri=uri, **access).load_table(name)
+        return polars.scan_iceberg(table, storage_options=dict(table.io.properties))
+
+    def frame(self, key: str | None = None) -> polars.DataFrame:
+        """All rows of the table, in memory. `scan` reads only what a query needs."""
+        return self.scan(key).collect()
+
+    def _send(self, frames: bytes) -> int:
+        headers = {"Idempotency-Key": uuid.uuid4().hex, "Content-Type": "application/x-loghold-records"}
+        ends, is_first = time.monotonic() + self._hold._timeout, True
+        while True:
+            try:
+                return int(self._hold._json("POST", f"{self._path}/records", {}, frames, headers)["first"])
+            except (OSError, http.client.HTTPException, Problem) as error:
+                is_busy = isinstance(error, Problem) and error.status == http.HTTPStatus.SERVICE_UNAVAILABLE
+                # A wrong address is reported at once.
+                is_nobody = is_first and isinstance(error, ConnectionRefusedError)
+                if is_nobody or not (is_busy or _is_unanswered(error)) or time.monotonic() > ends:
+                    raise
+            is_first = False
+            time.sleep(1 if is_busy else 0.1)
+
+
+def _framed(record: Mapping[str, object] | bytes) -> bytes:
+    """A record after its length."""
+    if isinstance(record, Mapping):
+        record = json.dumps(dict(record), default=_as_json, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
+    if not isinstance(record, (bytes, bytearray)):
+        raise TypeError(f"a record is a mapping or bytes, not {type(record).__name__}; `extend` takes a list of records")
+    return len(record).to_bytes(4, "little") + record
+
+
+def _as_json(value: object) -> object:
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    if isinstance(value, (decimal.Decimal, uuid.UUID)):
+        return str(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise TypeError(f"a value of the type {type(value).__name__} has no form in JSON")
 
 
 def _is_unanswered(error: Exception) -> bool:

@@ -1,10 +1,35 @@
-//! The files of streams and of the daemon that may use locks, threads, clocks and the file system, with the
+//! The files of streams, their commands and the daemon that may use locks, threads, clocks and the file system, with the
 //! reasons.
 
 use super::allow_list::Allowed;
 use super::allow_list::Kind::{Clocks, Files, Locks, Spawns};
 
 pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
+    Allowed {
+        file: "crates/loghold/src/commands/stream/batches.rs",
+        kinds: &[Locks],
+        reason: "input is read while what came before is sent",
+    },
+    Allowed {
+        file: "crates/loghold/src/commands/stream/client.rs",
+        kinds: &[Clocks],
+        reason: "a daemon that is busy or away is asked again after a pause",
+    },
+    Allowed {
+        file: "crates/loghold/src/commands/stream/inputs.rs",
+        kinds: &[Files],
+        reason: "files and pipes that the user names",
+    },
+    Allowed {
+        file: "crates/loghold/src/commands/stream/pin.rs",
+        kinds: &[Clocks],
+        reason: "how often progress is drawn",
+    },
+    Allowed {
+        file: "crates/loghold/src/commands/stream/tail.rs",
+        kinds: &[Clocks],
+        reason: "notices a silent connection, and connects again after a pause",
+    },
     Allowed {
         file: "crates/loghold/src/health/mod.rs",
         kinds: &[Locks],

@@ -31,6 +31,9 @@ const WITH_DATA_DIR: [&str; 15] = [
 /// What asks a store of sealed chunks.
 const WITH_STORE: [&str; 7] = ["seal", "read", "find", "store", "fleet", "serve", "config"];
 
+/// What asks a daemon over HTTP.
+const WITH_SERVER: [&str; 5] = ["append", "sql", "tail", "streams", "stream"];
+
 /// What prints no results.
 const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", "man"];
 
@@ -39,8 +42,9 @@ const HIDDEN: [(&str, &str); 2] = [("log append", PARAMETERS), ("log import", PA
 const PARAMETERS: &str = "Parameters, which never change";
 
 /// The commands of the help, by what people want to do.
-const JOBS: [(&str, &[&str]); 4] = [
-    ("Read data with SQL engines", &["serve", "sql-init", "config"]),
+const JOBS: [(&str, &[&str]); 5] = [
+    ("Send records, and query them as tables", &["serve", "append", "sql", "tail", "streams", "stream"]),
+    ("Read data with SQL engines", &["sql-init", "config"]),
     ("Write a log, and turn it into tables", &["log", "seal", "read", "find", "store"]),
     ("Keep chunks on local disks", &["apply", "chunk", "files", "lease", "with", "fleet"]),
     ("Look at what runs, and learn more", &["status", "top", "debug", "demo", "man", "completions"]),
@@ -98,7 +102,9 @@ fn has_effect(arg: &Arg, path: &str) -> bool {
         "output" | "json" => !is_in(&WITHOUT_RESULTS),
         // A listing and an assignment may lie on a server as well.
         "allow_private" => is_in_or_above(&FETCHING) || is_in(&["chunk import"]),
-        "ca_file" => is_in_or_above(&FETCHING) || is_in(&["chunk import"]) || is_in(&WITH_STORE),
+        "ca_file" => {
+            is_in_or_above(&FETCHING) || is_in(&["chunk import"]) || is_in(&WITH_STORE) || is_in(&WITH_SERVER)
+        }
         "allow_files" | "limit_rate" | "keep_free" | "connections" | "mirror" => is_in_or_above(&FETCHING),
         _ => true,
     }
@@ -175,7 +181,13 @@ mod tests {
     #[test]
     fn the_table_names_commands_that_there_are() {
         let root = command();
-        for path in FETCHING.iter().chain(&WITH_DATA_DIR).chain(&WITH_STORE).chain(&WITHOUT_RESULTS) {
+        for path in FETCHING
+            .iter()
+            .chain(&WITH_DATA_DIR)
+            .chain(&WITH_STORE)
+            .chain(&WITH_SERVER)
+            .chain(&WITHOUT_RESULTS)
+        {
             assert!(
                 path.split(' ').try_fold(&root, |above, name| above.find_subcommand(name)).is_some(),
                 "{path}"

@@ -85,7 +85,7 @@ fn sql_list(items: &[String]) -> String {
     }
 }
 
-fn sql_text(text: &str) -> String {
+pub(crate) fn sql_text(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 

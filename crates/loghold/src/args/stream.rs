@@ -1,0 +1,179 @@
+//! The commands that ask a daemon about its streams: `append`, `tail`, `streams`, `stream` and `sql`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum, ValueHint};
+use quantity::parse_duration;
+use url::Url;
+
+/// Where `loghold serve DIR` listens unless it is told otherwise.
+pub(crate) const SERVER: &str = "http://127.0.0.1:9700";
+
+const SERVER_HEADING: &str = "Server options";
+
+pub(crate) const APPEND_HELP: &str = "\
+The input is JSON (an object, an array, lines, or indented values), CSV with a header, or lines of text. It may be compressed with gzip or zstd. The first append makes the stream and its table.
+
+Files are checked first, so a fault in one appends nothing. Records from a pipe are appended as they come, and a failure says how many there were.
+
+Examples:
+  loghold append clicks clicks.json.gz
+  loghold append orders orders.csv
+  tail -F app.log | loghold append app";
+
+pub(crate) const SQL_HELP: &str = "\
+This runs the duckdb on the PATH, 1.4 or later, with its extensions iceberg, avro and httpfs. The tables of all streams are attached as lh. The exit code is DuckDB's, or 127 if there is no duckdb.
+
+If the daemon has --keys, set LOGHOLD_CATALOG_KEY to ACCESS_KEY:SECRET.
+
+Example:
+  loghold sql 'SELECT count(*), sum(total) FROM orders'";
+
+/// How a command reaches the daemon.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = SERVER_HEADING)]
+pub(crate) struct ServerArguments {
+    /// The daemon's API: a URL, HOST:PORT, or a port of this machine
+    #[arg(long, value_name = "URL", env = "LOGHOLD_HTTP", hide_env_values = true, default_value = SERVER, value_parser = parse_server)]
+    pub(crate) server: Url,
+    #[arg(
+        help = "Send the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file LOGHOLD_HTTP_TOKEN_FILE]"
+    )]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+/// The stream that a command is about.
+#[derive(Debug, Args)]
+pub(crate) struct NamedStream {
+    /// The name of the stream
+    #[arg(value_name = "NAME", value_parser = parse_name)]
+    pub(crate) name: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AppendArguments {
+    #[command(flatten)]
+    pub(crate) stream: NamedStream,
+    /// Files with records, or - for stdin
+    #[arg(value_name = "FILE", default_value = "-", value_hint = ValueHint::FilePath)]
+    pub(crate) files: Vec<PathBuf>,
+    /// The format of the input; auto goes by the name of a file, and then by its beginning
+    #[arg(long, value_enum, default_value = "auto")]
+    pub(crate) format: InputFormat,
+    /// Give up if the daemon is away or busy for longer than this
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub(crate) patience: Duration,
+    #[command(flatten)]
+    pub(crate) server: ServerArguments,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum InputFormat {
+    Auto,
+    #[value(alias = "jsonl", alias = "ndjson")]
+    Json,
+    #[value(alias = "tsv")]
+    Csv,
+    #[value(alias = "text")]
+    Lines,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TailArguments {
+    #[command(flatten)]
+    pub(crate) stream: NamedStream,
+    /// Wait for new records, until ^C
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Begin with the last N records [default: 10]
+    #[arg(short = 'n', long, value_name = "N")]
+    pub(crate) lines: Option<u64>,
+    /// Continue after the position of this consumer, and commit what was printed. A new consumer begins with the first record, or where -n says
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    pub(crate) consumer: Option<String>,
+    #[command(flatten)]
+    pub(crate) server: ServerArguments,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum StreamCommand {
+    /// Show the columns of a stream's table, and the values that did not fit them
+    Show {
+        #[command(flatten)]
+        stream: NamedStream,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Choose the type of a column; rows that are there are written again
+    Pin {
+        #[command(flatten)]
+        stream: NamedStream,
+        #[arg(help = "The path of the value in a record, such as total or items[].qty")]
+        column: String,
+        #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time or local_time")]
+        #[arg(value_name = "TYPE")]
+        kind: String,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Remove a stream with its records and its table
+    Rm {
+        #[command(flatten)]
+        stream: NamedStream,
+        /// Do not ask first
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SqlArguments {
+    #[arg(help = "The query [default: the SQL on stdin, or DuckDB's shell on a terminal]")]
+    pub(crate) query: Option<String>,
+    #[command(flatten)]
+    pub(crate) server: ServerArguments,
+}
+
+/// The daemon judges a name. Only those are refused here that would change the path of a request.
+fn parse_name(text: &str) -> Result<String, String> {
+    if matches!(text, "" | "." | "..") {
+        return Err("a name has letters, digits, and . _ -".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+/// Also takes the addresses of `serve --http`, because both read the same variable.
+fn parse_server(text: &str) -> Result<Url, String> {
+    let text = text.trim();
+    let whole = match text.trim_start_matches(':').parse::<u16>() {
+        Ok(port) => format!("http://127.0.0.1:{port}"),
+        Err(_) if text.contains("://") => text.to_owned(),
+        Err(_) => format!("http://{text}"),
+    };
+    let whole = whole.replace("://0.0.0.0", "://127.0.0.1").replace("://[::]", "://[::1]");
+    let is_plain = |url: &Url| {
+        matches!(url.scheme(), "http" | "https") && !url.authority().contains('@') && url.query().is_none()
+    };
+    let form = || format!("a server has the form {SERVER}, and a token is given by itself");
+    Url::parse(&whole).ok().filter(is_plain).ok_or_else(form)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_a_url_or_an_address_that_the_daemon_listens_at() {
+        for given in ["9700", ":9700", "127.0.0.1:9700", "0.0.0.0:9700", "http://127.0.0.1:9700/"] {
+            assert_eq!(parse_server(given).unwrap().as_str(), "http://127.0.0.1:9700/");
+        }
+        assert_eq!(parse_server("https://logs.example/hold").unwrap().path(), "/hold");
+        for wrong in ["", "ftp://host", "http://me:secret@host", "host:port"] {
+            assert!(parse_server(wrong).is_err(), "{wrong}");
+        }
+    }
+}

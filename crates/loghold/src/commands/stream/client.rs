@@ -1,0 +1,262 @@
+//! `Client`: sends requests to the daemon's API, and repeats those that may pass later.
+
+use std::cell::Cell;
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use connections::{Authorities, Proxies, client_config_without_trust};
+use host::Clock;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, RETRY_AFTER};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use serde::de::DeserializeOwned;
+use url::{Host, Url};
+
+use crate::args::stream::ServerArguments;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::input::read_text;
+use crate::notes::Notes;
+use crate::protocol::Refusal;
+use crate::settings::Settings;
+
+/// How long a daemon that has never answered is waited for. A script may have started it a moment ago.
+const START_MAX: Duration = Duration::from_secs(2);
+
+/// How long a daemon that has answered may be away or busy, unless the command says otherwise.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+
+/// How long an answer may take that involves no long work.
+pub(super) const ANSWER_MAX: Duration = Duration::from_mins(2);
+
+/// The pause between two tries, and the longest that `Retry-After` can make it.
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// A longer file is not a file of tokens.
+const TOKENS_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct Client {
+    http: reqwest::Client,
+    pub(super) server: Url,
+    pub(super) notes: Notes,
+    pub(super) patience: Duration,
+    has_answered: Cell<bool>,
+    /// Whether a try of the last request may have had an effect that the daemon has not confirmed.
+    pub(super) is_in_doubt: Cell<bool>,
+}
+
+/// Why a try has failed.
+enum Miss {
+    /// The daemon has said no, or another program has answered.
+    Refused(Failure),
+    /// The daemon is busy or away. Another try may pass after this pause.
+    Later(Failure, Duration),
+}
+
+impl Client {
+    pub(super) fn new(arguments: &ServerArguments, settings: &Settings) -> Outcome<Client> {
+        let failed =
+            |error: &dyn Error| Failure::new(Exit::Error, format!("preparing requests: {}", cause(error)));
+        let server = arguments.server.clone();
+        let tls = if server.scheme() == "https" {
+            let authorities = Authorities::read(&settings.given.ca_file);
+            authorities
+                .map_err(|error| Failure::io("reading --ca-file", &error))?
+                .client_config(&["http/1.1"])
+        } else {
+            client_config_without_trust(&["http/1.1"])
+        };
+        let builder = reqwest::Client::builder()
+            .user_agent(concat!("loghold/", env!("CARGO_PKG_VERSION")))
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_MAX)
+            .default_headers(authorization(arguments.token_file.as_deref())?)
+            .tls_backend_preconfigured(tls.map_err(|error| failed(&error))?);
+        let builder = if is_this_machine(&server) {
+            builder.no_proxy()
+        } else {
+            Proxies::from_environment().map_err(|error| failed(&error))?.apply(builder)
+        };
+        let http = builder.build().map_err(|error| failed(&error))?;
+        Ok(Client {
+            http,
+            server,
+            notes: Notes::new(settings),
+            patience: PATIENCE,
+            has_answered: Cell::new(false),
+            is_in_doubt: Cell::new(false),
+        })
+    }
+
+    /// Begins a request for a path below `/v1/streams`.
+    pub(super) fn request(&self, method: Method, path: &[&str], query: &[(&str, &str)]) -> RequestBuilder {
+        let mut url = self.server.clone();
+        if let Ok(mut parts) = url.path_segments_mut() {
+            parts.pop_if_empty().extend(["v1", "streams"]).extend(path);
+        }
+        if !query.is_empty() {
+            url.query_pairs_mut().extend_pairs(query);
+        }
+        self.http.request(method, url)
+    }
+
+    /// Returns the JSON at a path below `/v1/streams`.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Outcome<T> {
+        self.ask(|| self.request(Method::GET, path, &[]).timeout(ANSWER_MAX)).await
+    }
+
+    /// Returns the JSON that answers a request. The request has to be harmless if it arrives twice.
+    pub(super) async fn ask<T: DeserializeOwned>(&self, request: impl Fn() -> RequestBuilder) -> Outcome<T> {
+        let whole = async || self.send(request()).await?.bytes().await.map_err(|error| self.miss(&error));
+        serde_json::from_slice(&self.repeat(whole).await?).map_err(|error| self.foreign(&error.to_string()))
+    }
+
+    /// Returns an answer whose body is still to be read.
+    pub(super) async fn open(&self, request: impl Fn() -> RequestBuilder) -> Outcome<Response> {
+        self.repeat(async || self.send(request()).await).await
+    }
+
+    /// Fails if nothing answers, or if the token or the stream's name is refused.
+    pub(super) async fn expect_welcome(&self, stream: &str) -> Outcome<()> {
+        let look = async || {
+            let sent = self.request(Method::GET, &[stream], &[]).timeout(ANSWER_MAX).send().await;
+            let answer = sent.map_err(|error| self.miss(&error))?;
+            self.has_answered.set(true);
+            match answer.status() {
+                StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED => Err(self.refusal(answer).await),
+                _ => Ok(()),
+            }
+        };
+        self.repeat(look).await
+    }
+
+    /// Returns the failure for an answer that no daemon of this version would give.
+    pub(super) fn foreign(&self, what: &str) -> Failure {
+        Failure::new(
+            Exit::Error,
+            format!("{} does not answer like a daemon with streams: {what}", self.server),
+        )
+        .hint("--server names the --http address of `loghold serve DIR`")
+    }
+
+    async fn repeat<T>(&self, attempt: impl AsyncFn() -> Result<T, Miss>) -> Outcome<T> {
+        let clock = Clock::system();
+        self.is_in_doubt.set(false);
+        let (began, mut is_told) = (clock.monotonic(), false);
+        loop {
+            let (failure, pause) = match attempt().await {
+                Ok(answer) => return Ok(answer),
+                Err(Miss::Refused(failure)) => return Err(failure),
+                Err(Miss::Later(failure, pause)) => (failure, pause),
+            };
+            let waited = clock.monotonic().saturating_sub(began);
+            if waited >= if self.has_answered.get() { self.patience } else { START_MAX } {
+                return Err(failure);
+            }
+            if self.has_answered.get() && !std::mem::replace(&mut is_told, true) {
+                self.notes.say(&format!("{}; trying again", failure.message));
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, Miss> {
+        let answer = request.send().await.map_err(|error| self.miss(&error))?;
+        self.has_answered.set(true);
+        if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(answer).await) }
+    }
+
+    async fn refusal(&self, answer: Response) -> Miss {
+        let status = answer.status();
+        let seconds = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let refusal =
+            answer.bytes().await.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());
+        let is_of_proxy = refusal.is_none() && matches!(status.as_u16(), 429 | 502 | 504);
+        if status.is_server_error() && (refusal.is_none() || status != StatusCode::SERVICE_UNAVAILABLE) {
+            self.is_in_doubt.set(true);
+        }
+        let mut failure = refusal.map_or_else(|| self.foreign(&status.to_string()), Failure::from);
+        if status == StatusCode::UNAUTHORIZED {
+            failure = Failure::new(Exit::Error, format!("{} needs a valid token", self.server))
+                .hint("give it with --token-file FILE, or in LOGHOLD_HTTP_TOKEN");
+        }
+        if is_of_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
+            return Miss::Later(failure, Duration::from_secs(seconds.unwrap_or(0)).clamp(PAUSE, PAUSE_MAX));
+        }
+        Miss::Refused(failure)
+    }
+
+    fn miss(&self, error: &reqwest::Error) -> Miss {
+        let (server, cause) = (&self.server, cause(error));
+        if error.is_connect() {
+            let failure = Failure::new(Exit::Error, format!("no daemon answers at {server}: {cause}"));
+            return Miss::Later(
+                failure.hint("start one with `loghold serve DIR`, or name its address with --server"),
+                PAUSE,
+            );
+        }
+        self.is_in_doubt.set(true);
+        Miss::Later(Failure::new(Exit::Error, format!("the connection to {server} broke: {cause}")), PAUSE)
+    }
+}
+
+/// Returns whether a URL names this machine, for which no proxy is asked.
+fn is_this_machine(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        Some(Host::Domain(name)) => name == "localhost",
+        None => false,
+    }
+}
+
+/// Returns the innermost cause. The outer ones only say that a request has failed.
+fn cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), cause)
+}
+
+fn authorization(file: Option<&Path>) -> Outcome<HeaderMap> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let of_file = |file: &Path| {
+        let text = read_text(file, TOKENS_BYTES_MAX)?;
+        let token = widest_token(&String::from_utf8_lossy(&text)).map(str::to_owned);
+        token.ok_or_else(|| Failure::usage(format!("{} has no token", file.display())))
+    };
+    let token = match (file, variable("LOGHOLD_HTTP_TOKEN"), variable("LOGHOLD_HTTP_TOKEN_FILE")) {
+        (Some(file), ..) => of_file(file)?,
+        (None, Some(token), _) => token.to_string_lossy().trim().to_owned(),
+        (None, None, Some(file)) => of_file(&PathBuf::from(file))?,
+        (None, None, None) => return Ok(HeaderMap::new()),
+    };
+    let wrong = |_| Failure::usage("the token has characters that cannot be sent");
+    let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(wrong)?;
+    value.set_sensitive(true);
+    Ok(HeaderMap::from_iter([(AUTHORIZATION, value)]))
+}
+
+/// The file may be the daemon's own, with several tokens. Returns the first that allows everything, or else the first.
+fn widest_token(text: &str) -> Option<&str> {
+    let has_comments = text.trim().contains(char::is_whitespace);
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !(line.is_empty() || has_comments && line.starts_with('#')));
+    let tokens = lines.map(|line| line.split_once(char::is_whitespace).unwrap_or((line, "administer")));
+    tokens.min_by_key(|(_, scopes)| !scopes.contains("administer")).map(|(token, _)| token)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_that_allows_most_is_sent() {
+        assert_eq!(widest_token("# shippers\na append\r\nb\nc administer"), Some("b"));
+        assert_eq!(widest_token("a append\nb read"), Some("a"));
+        assert_eq!(widest_token("#a\n"), Some("#a"));
+        assert_eq!(widest_token("\n"), None);
+    }
+}

@@ -1,0 +1,30 @@
+//! The commands about streams. Each is a client of the daemon's HTTP API.
+
+pub(crate) mod append;
+mod batches;
+mod client;
+mod inputs;
+pub(crate) mod list;
+mod pin;
+mod report;
+mod rm;
+mod show;
+pub(crate) mod sql;
+pub(crate) mod tail;
+
+use crate::args::stream::StreamCommand;
+use crate::exit::{Exit, Outcome};
+use crate::settings::Settings;
+
+pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit> {
+    match command {
+        StreamCommand::Show { stream, server } => show::run(&stream.name, server, settings),
+        StreamCommand::Pin { stream, column, kind, server } => {
+            pin::run(&stream.name, column, kind, server, settings)
+        }
+        StreamCommand::Rm { stream, yes: true, server } => rm::run(&stream.name, server, settings),
+        StreamCommand::Rm { stream, yes: false, server } => {
+            rm::run_if_confirmed(&stream.name, server, settings)
+        }
+    }
+}

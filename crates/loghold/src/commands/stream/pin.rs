@@ -1,0 +1,38 @@
+//! `loghold stream pin`: chooses the type of a column, and waits until the table has it.
+
+use std::time::Duration;
+
+use reqwest::Method;
+
+use crate::args::stream::ServerArguments;
+use crate::commands::log::meter::Meter;
+use crate::commands::stream::client::Client;
+use crate::commands::stream::show::print_report;
+use crate::exit::{Exit, Outcome};
+use crate::runtime::runtime;
+use crate::settings::Settings;
+
+/// How often the command shows that it still waits.
+const SHOW_EVERY: Duration = Duration::from_millis(500);
+
+pub(super) fn run(
+    name: &str,
+    column: &str,
+    kind: &str,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> Outcome<Exit> {
+    let client = Client::new(server, settings)?;
+    let request = || client.request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
+    let report = runtime()?.block_on(async {
+        let (mut meter, mut answer) =
+            (Meter::new(&client.notes, "writing the rows again"), Box::pin(client.ask(request)));
+        loop {
+            match tokio::time::timeout(SHOW_EVERY, &mut answer).await {
+                Ok(report) => return report,
+                Err(_) => meter.show(0, None, String::new),
+            }
+        }
+    })?;
+    print_report(&report, server, settings.format)
+}

@@ -1,0 +1,83 @@
+//! What the commands read of the daemon's reports about streams. With `-o json`, they print a report as it came.
+
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value;
+
+/// A report with the fields that a command reads, and with all that the daemon has sent.
+#[derive(Debug)]
+pub(super) struct Whole<T> {
+    pub(super) known: T,
+    all: Value,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Listing {
+    pub(super) namespace: String,
+    /// The URL of the catalog.
+    pub(super) engines: String,
+    pub(super) streams: Vec<Whole<Row>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Row {
+    pub(super) name: String,
+    pub(super) table: String,
+    /// `None` while the store was not read.
+    pub(super) rows: Option<u64>,
+    /// Records a second, in the last minute.
+    pub(super) rate: f64,
+    pub(super) unsealed: u64,
+    pub(super) lag_ms: Option<u64>,
+    pub(super) bytes: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Stream {
+    #[serde(flatten)]
+    pub(super) row: Row,
+    pub(super) first: Option<u64>,
+    pub(super) next: u64,
+    pub(super) consumers: Vec<Consumer>,
+    pub(super) store: String,
+    pub(super) columns: Vec<Column>,
+    #[serde(default)]
+    pub(super) notes: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Consumer {
+    pub(super) name: String,
+    pub(super) lag: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Column {
+    /// The place of its values in a record, as a pin takes it.
+    pub(super) path: String,
+    /// Its name in SQL.
+    pub(super) name: String,
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) since: u64,
+    pub(super) widened_at: Option<u64>,
+    pub(super) is_pinned: bool,
+    pub(super) is_renamed: bool,
+    pub(super) misfits: u64,
+    pub(super) first_misfit: Option<u64>,
+    pub(super) conversions: u64,
+    /// The type of the pin that would mend it.
+    pub(super) mend: Option<String>,
+}
+
+impl<'de, T: serde::de::DeserializeOwned> Deserialize<'de> for Whole<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Whole<T>, D::Error> {
+        let all = Value::deserialize(from)?;
+        Ok(Whole { known: T::deserialize(&all).map_err(serde::de::Error::custom)?, all })
+    }
+}
+
+impl<T> Serialize for Whole<T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.all.serialize(to)
+    }
+}

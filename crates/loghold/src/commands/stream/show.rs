@@ -1,0 +1,98 @@
+//! `loghold stream show`: prints a stream's columns, and what its owner should know about them.
+
+use quantity::counted;
+
+use crate::args::OutputFormat;
+use crate::args::stream::{SERVER, ServerArguments};
+use crate::commands::stream::client::Client;
+use crate::commands::stream::list::cells;
+use crate::commands::stream::report::{Column, Stream, Whole};
+use crate::exit::{Exit, Outcome};
+use crate::output::{plain, print, print_object, print_rows};
+use crate::runtime::runtime;
+use crate::settings::Settings;
+
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let report = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+    print_report(&report, server, settings.format)
+}
+
+pub(super) fn print_report(
+    report: &Whole<Stream>,
+    server: &ServerArguments,
+    format: OutputFormat,
+) -> Outcome<Exit> {
+    let stream = &report.known;
+    print_object(format, report, || {
+        let names = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
+        let consumers = stream.consumers.iter().map(|consumer| {
+            ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
+        });
+        names
+            .into_iter()
+            .zip(cells(&stream.row))
+            .chain([("store", stream.store.clone())])
+            .chain(consumers)
+            .collect()
+    })?;
+    if format != OutputFormat::Table {
+        return Ok(Exit::Done);
+    }
+    print(|out| writeln!(out))?;
+    let columns: Vec<Vec<String>> = stream.columns.iter().map(column_cells).collect();
+    print_rows(format, &["COLUMN", "TYPE", "SINCE", "MISFITS", "CONVERTED"], &columns, Clone::clone)?;
+    let address = server.server.as_str().trim_end_matches('/');
+    let option = if address == SERVER { String::new() } else { format!(" --server {}", quoted(address)) };
+    // These come last, where a long list of columns cannot push them off the screen.
+    let remarks = stream.columns.iter().flat_map(|column| remarks(&stream.row.name, column, &option));
+    let remarks: Vec<String> =
+        remarks.chain(stream.notes.iter().map(|note| format!("note: {note}"))).collect();
+    print(|out| {
+        out.write_all(if remarks.is_empty() { b"" } else { b"\n" })?;
+        remarks.iter().try_for_each(|remark| writeln!(out, "{}", plain(remark)))
+    })
+}
+
+fn column_cells(column: &Column) -> Vec<String> {
+    let kind = format!("{}{}", column.kind, if column.is_pinned { " (pinned)" } else { "" });
+    let count = |count: u64| if count == 0 { "-".to_owned() } else { count.to_string() };
+    vec![
+        column.name.clone(),
+        kind,
+        column.since.to_string(),
+        count(column.misfits),
+        count(column.conversions),
+    ]
+}
+
+fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
+    let Column { path, name, kind, .. } = column;
+    let mut lines = Vec::new();
+    if column.is_renamed {
+        lines.push(format!("renamed: the key {path} is the column {name}"));
+    }
+    if let Some(record) = column.widened_at {
+        lines.push(format!("widened: {name} became {kind} at record {record}"));
+    }
+    if column.misfits > 0 {
+        let first =
+            column.first_misfit.map(|record| format!(", first in record {record}")).unwrap_or_default();
+        let values = counted(column.misfits, "value");
+        lines.push(format!("misfits: {name} is {kind}, so it left {values} in _rest{first}"));
+    }
+    if let Some(mend) = column.mend.as_ref().filter(|_| column.misfits > 0 || column.widened_at.is_some()) {
+        // A word that begins with a dash would be taken for an option.
+        let words = format!("{} {} {}", quoted(stream), quoted(path), quoted(mend));
+        let has_dash = stream.starts_with('-') || path.starts_with('-');
+        let words = if has_dash { format!("{option} -- {words}") } else { format!(" {words}{option}") };
+        lines.push(format!("  to mend it: loghold stream pin{words}"));
+    }
+    lines
+}
+
+/// Returns a word as a shell takes it.
+fn quoted(word: &str) -> String {
+    let is_plain = !word.is_empty()
+        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-:/".contains(letter));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
