@@ -7,7 +7,7 @@ use crate::json::Json;
 use crate::window::{BYTES_USUAL, Window};
 
 /// Files that people try to send, by their first bytes, with what to do instead.
-const FOREIGN: [(&[u8], &str); 8] = [
+const FOREIGN: [(&[u8], &str); 9] = [
     (b"PK\x03\x04", "a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
     (b"PAR1\x15", "a Parquet file: export its rows as JSON"),
@@ -15,10 +15,11 @@ const FOREIGN: [(&[u8], &str); 8] = [
     (b"BZh91AY", "compressed with bzip2: unpack it, or use gzip or zstd"),
     (b"\x04\x22\x4d\x18", "compressed with LZ4: unpack it, or use gzip or zstd"),
     (b"\x1f\x8b", "compressed twice: compress it only once"),
+    (b"```", "within a fence of Markdown: remove the lines with ```"),
     (b"<?xml", "XML: convert it to JSON"),
 ];
 
-/// Binary formats have a zero among so many bytes. A log may have zeros further on, where a crash left a hole.
+/// Binary formats have a zero in their first line, or several among so many bytes. Text may have a stray one.
 const BINARY_BYTES_MAX: usize = 512;
 
 /// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
@@ -32,7 +33,9 @@ pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
 
 /// Fails if decoded input is no text.
 pub(crate) fn expect_text(head: &[u8]) -> Result<(), Error> {
-    let is_binary = head.iter().take(BINARY_BYTES_MAX).any(|byte| *byte == 0);
+    let head = head.get(..BINARY_BYTES_MAX).unwrap_or(head);
+    let is_binary = memchr::memchr2(0, b'\n', head).is_some_and(|first| head.get(first) == Some(&0))
+        || memchr::memchr_iter(0, head).count() > 2;
     let known = FOREIGN.iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, what)| *what);
     match known.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
         Some(what) => Err(Error::Unsupported(format!("the input is {what}"))),

@@ -243,14 +243,45 @@ fn a_column_has_numbers_only_if_all_its_cells_are_numbers() {
 }
 
 #[test]
-fn a_number_that_could_mean_two_things_stays_text_and_is_noted() {
-    assert_eq!(read(Format::Csv, "a;b\n1,234;1\n"), [r#"{"a":"1,234","b":1}"#]);
-    assert_eq!(read(Format::Csv, "a,b\n\"1,5\",1.234\n"), [r#"{"a":"1,5","b":1.234}"#]);
-    let german = "a;b;c\n1.234;1,234;2,5\n";
-    assert_eq!(read(Format::Csv, german), [r#"{"a":"1.234","b":1.234,"c":2.5}"#]);
-    let mut records = Records::open(german.as_bytes(), Format::Csv.into(), LIMIT).unwrap();
-    records.next_record().unwrap();
-    assert!(records.notes().iter().any(|note| note.contains("\"a\" stays text, because \"1.234\"")));
+fn a_formatted_number_is_read_only_if_its_file_shows_what_it_means() {
+    for (given, wanted) in [
+        ("a;b\n1,234;1", r#"{"a":"1,234","b":1}"#),
+        ("a,b\n\"1,5\",1.234", r#"{"a":"1,5","b":1.234}"#),
+        ("a;b;c\n1.234;1,234;2,5", r#"{"a":1234,"b":1.234,"c":2.5}"#),
+        ("a;b;c\n1.234;1,234;2.5", r#"{"a":1.234,"b":1234,"c":2.5}"#),
+        ("a;b;c\n1.234;2,5;2.5", r#"{"a":"1.234","b":2.5,"c":2.5}"#),
+        ("a;b;c;d\n1,234.50;(7.25);1 000.5-;\u{2212}3", r#"{"a":1234.50,"b":-7.25,"c":-1000.5,"d":-3}"#),
+        (
+            "a;b;c;d\n1.234,5;10.100.100.100;601 234 567;(5)",
+            r#"{"a":1234.5,"b":"10.100.100.100","c":"601 234 567","d":"(5)"}"#,
+        ),
+    ] {
+        assert_eq!(read(Format::Csv, given), [wanted]);
+    }
+}
+
+#[test]
+fn what_could_surprise_the_sender_of_csv_is_noted() {
+    let given = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
+    let mut records = Records::open(&given[..], Format::Csv.into(), LIMIT).unwrap();
+    while records.next_record().unwrap().is_some() {}
+    let notes = records.notes().join("\n");
+    for note in [
+        "titles: 1",
+        "Windows-1252",
+        "line 5 looks like a total",
+        "line 4 is the first with fewer",
+        "\"kg\" in line 4",
+    ] {
+        assert!(notes.contains(note), "{note}: {notes}");
+    }
+}
+
+#[test]
+fn padding_and_names_of_groups_are_no_part_of_a_table() {
+    for given in ["Who,,What,\na,b,c,d\nx,y,1,2\n", "a, b, c, d\nx, y, 1, 2\n"] {
+        assert_eq!(read(Format::Csv, given), [r#"{"a":"x","b":"y","c":1,"d":2}"#]);
+    }
 }
 
 #[test]
@@ -294,6 +325,13 @@ fn values() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
+    #[test]
+    fn cells_that_look_like_numbers_give_sound_json(cells in prop::collection::vec("[-(]?[01]{1,3}([., ][01]{1,3}){0,2}(e-?1)?[-)]?", 4)) {
+        for record in read(Format::Csv, format!("a\tb\n{}\t{}\n{}\t{}", cells[0], cells[1], cells[2], cells[3])) {
+            prop_assert!(serde_json::from_str::<Value>(&record).is_ok(), "{}", record);
+        }
+    }
+
     #[test]
     fn an_indented_array_gives_its_elements_however_it_is_cut(values in prop::collection::vec(values(), 0..40), step in 1..3000_usize) {
         let text = serde_json::to_vec_pretty(&values).unwrap();

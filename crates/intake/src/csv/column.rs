@@ -4,90 +4,120 @@
 //! would make a column of numbers, in which 01067 has no place.
 
 use crate::csv::cell::Cell;
+use crate::csv::cell::Cell::{
+    Boolean, Code, Comma, CommaGroups, CommaOrThousands, Dressed, Missing, Point, PointGroups,
+    PointOrThousands, Text, Whole, Year,
+};
+
+/// A note shows so many characters of a cell.
+const SHOWN_CHARS_MAX: usize = 40;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
     pub(super) name: String,
     /// A bit for each kind of cell that the column has had.
     seen: u16,
-    /// The first cell that looks like a number, but may not be taken for one.
-    doubtful: Option<String>,
+    /// The first cell that is no plain number, with its line.
+    odd: Option<(u64, String)>,
 }
 
 /// How the cells of a column are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    Number,
+    /// Numbers with this mark before their decimals.
+    Number(u8),
     Boolean,
     Text,
 }
 
-/// Which mark a file puts before decimals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decimals {
-    Point,
-    Comma,
+/// Which marks the columns of a file clearly put before decimals. They decide what `1,234` and `1.234` mean.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Decimals {
+    has_points: bool,
+    pub(super) has_commas: bool,
+}
+
+impl Decimals {
+    /// Spreadsheets choose another delimiter where the comma marks decimals, so `"1,5"` between commas is a list.
+    pub(super) fn of(columns: &[Column], delimiter: u8) -> Decimals {
+        Decimals {
+            has_points: columns.iter().any(Column::has_decimal_points),
+            has_commas: delimiter != b',' && columns.iter().any(Column::has_decimal_commas),
+        }
+    }
 }
 
 impl Column {
     pub(super) fn new(name: String) -> Column {
-        Column { name, seen: 0, doubtful: None }
+        Column { name, seen: 0, odd: None }
     }
 
-    pub(super) fn see(&mut self, cell: Cell, text: &str) {
+    /// Returns whether the cell is the first of its kind.
+    pub(super) fn see(&mut self, text: &str, line: u64) -> bool {
+        let cell = Cell::of(text);
+        let is_new = !self.has(cell);
         self.seen |= bit(cell);
-        let is_doubtful =
-            matches!(cell, Cell::Comma | Cell::CommaOrThousands | Cell::PointOrThousands | Cell::Formatted);
-        if is_doubtful && self.doubtful.is_none() {
-            self.doubtful = Some(text.to_owned());
+        if self.odd.is_none() && !matches!(cell, Missing | Year | Whole | Point) {
+            self.odd = Some((line, text.chars().take(SHOWN_CHARS_MAX).collect()));
         }
+        is_new
     }
 
-    /// Returns whether the column shows that a comma marks decimals.
-    pub(super) fn has_decimal_commas(&self) -> bool {
-        self.has(Cell::Comma) && self.kind(Decimals::Comma) == Kind::Number
-    }
-
-    pub(super) fn kind(&self, decimals: Decimals) -> Kind {
-        let only = |cells: &[Cell]| {
-            let allowed = cells.iter().fold(0, |all, cell| all | bit(*cell));
-            self.seen & allowed != 0 && self.seen & !(allowed | bit(Cell::Missing)) == 0
-        };
-        let with_point = only(&[Cell::Year, Cell::Whole, Cell::Point, Cell::PointOrThousands]);
-        let is_number = match decimals {
-            Decimals::Point => with_point,
-            Decimals::Comma => {
-                only(&[Cell::Year, Cell::Whole, Cell::Comma, Cell::CommaOrThousands])
-                    || with_point && self.has(Cell::Point)
-            }
-        };
-        match (is_number, only(&[Cell::Boolean])) {
-            (true, _) => Kind::Number,
-            (_, true) => Kind::Boolean,
-            _ => Kind::Text,
+    pub(super) fn kind(&self, Decimals { has_points, has_commas }: Decimals) -> Kind {
+        let is_open = self.has_only(&[Year, Whole, PointOrThousands, CommaOrThousands]);
+        if self.has_decimal_points()
+            || self.has_only(&[Year, Whole])
+            || !has_commas && (self.has_only(&[Year, Whole, PointOrThousands]) || is_open && has_points)
+        {
+            Kind::Number(b'.')
+        } else if has_commas && (self.has_decimal_commas() || is_open && !has_points) {
+            Kind::Number(b',')
+        } else if self.has_only(&[Boolean]) {
+            Kind::Boolean
+        } else {
+            Kind::Text
         }
     }
 
     /// Returns what the sender should know about the column.
     pub(super) fn note(&self, decimals: Decimals) -> Option<String> {
         let name = &self.name;
-        let has_numbers = [Cell::Year, Cell::Whole, Cell::Point].into_iter().any(|cell| self.has(cell));
-        match (self.kind(decimals), &self.doubtful) {
-            (Kind::Text, Some(cell)) if !self.has(Cell::Text) => Some(format!(
-                "the column {name:?} stays text, because {cell:?} is not a plain number: for numbers, save them like 1234.5"
+        let has_numbers = self.has(Year) || self.has(Whole) || self.has(Point) || self.has(Comma);
+        let is_plainly_text = self.has(Code) || self.has(PointGroups) || self.has(Text) && !has_numbers;
+        let thousands =
+            |mark| if mark == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
+        match (self.kind(decimals), &self.odd) {
+            (Kind::Text, Some((line, cell))) if !is_plainly_text => Some(format!(
+                "the column {name:?} stays text, because {cell:?} in line {line} is not clearly a number"
             )),
-            (Kind::Text, _) if has_numbers && self.has(Cell::Text) => {
-                Some(format!("the column {name:?} stays text, because only some of its cells are numbers"))
+            (Kind::Number(mark), _) if self.has(thousands(mark).0) => {
+                Some(format!("in the column {name:?}, a {} divides thousands", thousands(mark).1))
             }
-            (Kind::Number | Kind::Boolean, _) if self.has(Cell::Missing) => {
-                Some(format!("in the column {name:?}, cells such as NA and NULL count as empty"))
+            (Kind::Number(_) | Kind::Boolean, _) if self.has(Missing) => {
+                Some(format!("in the column {name:?}, cells such as NA, NULL and #DIV/0! count as empty"))
             }
             _ => None,
         }
     }
 
+    fn has_decimal_points(&self) -> bool {
+        self.has(Point)
+            && self.has_only(&[Year, Whole, Dressed, PointOrThousands, CommaOrThousands, Point, CommaGroups])
+    }
+
+    fn has_decimal_commas(&self) -> bool {
+        self.has(Comma)
+            && self.has_only(&[Year, Whole, Dressed, PointOrThousands, CommaOrThousands, Comma, PointGroups])
+    }
+
     fn has(&self, cell: Cell) -> bool {
         self.seen & bit(cell) != 0
+    }
+
+    /// Returns whether there are cells of these kinds, and no others but missing values.
+    fn has_only(&self, cells: &[Cell]) -> bool {
+        let allowed = cells.iter().fold(0, |all, cell| all | bit(*cell));
+        self.seen & allowed != 0 && self.seen & !(allowed | bit(Missing)) == 0
     }
 }
 

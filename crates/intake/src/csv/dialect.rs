@@ -60,6 +60,7 @@ impl Dialect {
             .iter()
             .take(TITLES_MAX + 1)
             .position(|row| row.iter().skip(1).any(|cell| !cell.is_empty()))?;
+        let titles = titles + usize::from(has_group_names(all.get(titles..)?));
         let (header, below) = all.get(titles..)?.split_first()?;
         let fitting = below.iter().filter(|row| row.len() == header.len()).count();
         let dialect =
@@ -78,6 +79,16 @@ pub(super) fn is_name(cell: &str) -> bool {
         && cell.split_whitespace().count() <= NAME_WORDS_MAX
         && (is_year || !cell.starts_with(|first: char| first.is_ascii_digit() || "[<".contains(first)))
         && !cell.contains([':', '='])
+}
+
+/// Returns whether the first row names groups of columns, as merged cells do, and the header comes below it.
+fn has_group_names(rows: &[Vec<String>]) -> bool {
+    let [groups, header, values, ..] = rows else { return false };
+    let gaps = groups.iter().skip(1).filter(|name| name.is_empty()).count();
+    gaps >= 2
+        && 2 * gaps >= groups.len()
+        && header.iter().all(|name| !name.is_empty() && Cell::of(name) == Cell::Text)
+        && values.iter().any(|value| Cell::of(value).is_data())
 }
 
 fn lines(head: &[u8]) -> usize {

@@ -10,13 +10,16 @@ use std::collections::HashSet;
 
 use encoding_rs::WINDOWS_1252;
 
-use crate::csv::cell::Cell;
+use crate::csv::cell::{Cell, write_number};
 pub(crate) use crate::csv::column::Column;
 use crate::csv::column::{Decimals, Kind};
 use crate::csv::dialect::{Dialect, is_name};
 use crate::csv::row::Rows;
 use crate::error::Error;
 use crate::window::Window;
+
+/// How spreadsheets name a last row that adds up the others.
+const TOTALS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe"];
 
 #[derive(Debug)]
 pub(crate) struct Csv {
@@ -25,11 +28,17 @@ pub(crate) struct Csv {
     /// The cells of the header as they were written. Files that were joined repeat them.
     header: Vec<String>,
     columns: Vec<Column>,
+    /// It follows from the columns. It is kept so that a short row takes no work for the columns that it lacks.
+    decimals: Decimals,
     charset: Charset,
     titles: usize,
     /// The first line with fewer cells than the header, and the first that repeats the header.
     first_short: Option<u64>,
     first_repeat: Option<u64>,
+    /// The line of the last row, if that begins with a word for a total.
+    total: Option<u64>,
+    /// Whether the header has a space after each delimiter. Then such spaces are no part of the values.
+    is_padded: bool,
     record: Vec<u8>,
 }
 
@@ -60,8 +69,10 @@ impl Csv {
         for _ in 0..dialect.titles + usize::from(named.is_some()) {
             rows.advance(window)?;
         }
-        let (mut charset, mut header) = (Charset::Open, Vec::new());
+        let (mut charset, mut header, mut is_padded) = (Charset::Open, Vec::new(), false);
         if rows.advance(window)? {
+            is_padded =
+                rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
             header = decode(&rows, &mut charset)?.iter().map(|name| name.trim().to_owned()).collect();
         }
         if let Some(value) = header.iter().find(|name| Cell::of(name).is_data()) {
@@ -75,10 +86,13 @@ impl Csv {
             delimiter: dialect.delimiter,
             columns: distinct_names(&header).into_iter().map(Column::new).collect(),
             header,
+            decimals: Decimals::default(),
             charset,
             titles: dialect.titles,
             first_short: None,
             first_repeat: None,
+            total: None,
+            is_padded,
             record: Vec::new(),
         })
     }
@@ -90,13 +104,17 @@ impl Csv {
     /// Takes over what another reading has learned, if it found the same columns.
     pub(crate) fn adopt(&mut self, columns: Vec<Column>) {
         if columns.iter().map(|column| &column.name).eq(self.columns.iter().map(|column| &column.name)) {
+            self.decimals = Decimals::of(&columns, self.delimiter);
             self.columns = columns;
         }
     }
 
     pub(crate) fn next(&mut self, window: &mut Window<'_>) -> Result<Option<&[u8]>, Error> {
         while self.rows.advance(window)? {
-            let (cells, line) = (decode(&self.rows, &mut self.charset)?, self.rows.line);
+            let (mut cells, line) = (decode(&self.rows, &mut self.charset)?, self.rows.line);
+            if self.is_padded {
+                cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
+            }
             let bare = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
             if self.header.len() > 1 && bare.eq(self.header.iter().map(String::as_str)) {
                 self.first_repeat.get_or_insert(line);
@@ -114,13 +132,17 @@ impl Csv {
             if cells.len() < self.columns.len() {
                 self.first_short.get_or_insert(line);
             }
+            let mut has_news = false;
             for (column, text) in self.columns.iter_mut().zip(cells.iter().map(|cell| cell.trim())) {
-                if !text.is_empty() {
-                    column.see(Cell::of(text), text);
-                }
+                has_news |= !text.is_empty() && column.see(text, line);
             }
-            let decimals = self.decimals();
-            write_object(&mut self.record, &self.columns, &cells, decimals);
+            if has_news {
+                self.decimals = Decimals::of(&self.columns, self.delimiter);
+            }
+            let is_total =
+                |cell: &Cow<'_, str>| TOTALS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
+            self.total = cells.first().is_some_and(is_total).then_some(line);
+            write_object(&mut self.record, &self.columns, &cells, self.decimals);
             window.expect_sound(self.record.len())?;
             return Ok(Some(&self.record));
         }
@@ -128,25 +150,20 @@ impl Csv {
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
-        let decimals = self.decimals();
+        let decimals = self.decimals;
         let general = [
             (self.titles > 0)
                 .then(|| format!("rows above the header are left out as titles: {}", self.titles)),
             (self.charset == Charset::Windows1252)
                 .then(|| "the text is not in UTF-8, and is read as Windows-1252".to_owned()),
-            (decimals == Decimals::Comma)
-                .then(|| "a comma in a number is read as the decimal mark".to_owned()),
+            (decimals.has_commas).then(|| "a comma in a number is read as the decimal mark".to_owned()),
+            self.total
+                .map(|line| format!("line {line} looks like a total, but it is a record like the others")),
             self.first_short.map(|line| format!("line {line} is the first with fewer cells than the header")),
             self.first_repeat
                 .map(|line| format!("line {line} repeats the header, and such rows are left out")),
         ];
         general.into_iter().chain(self.columns.iter().map(|column| column.note(decimals))).flatten().collect()
-    }
-
-    /// Spreadsheets choose another delimiter where the comma marks decimals.
-    fn decimals(&self) -> Decimals {
-        let has_commas = self.delimiter != b',' && self.columns.iter().any(Column::has_decimal_commas);
-        if has_commas { Decimals::Comma } else { Decimals::Point }
     }
 }
 
@@ -212,7 +229,7 @@ fn write_object(record: &mut Vec<u8>, columns: &[Column], cells: &[Cow<'_, str>]
         quote(record, &column.name);
         record.push(b':');
         match kind {
-            Kind::Number => record.extend(bare.bytes().map(|byte| if byte == b',' { b'.' } else { byte })),
+            Kind::Number(mark) => write_number(record, bare, mark),
             Kind::Boolean => record.extend(bare.bytes().map(|byte| byte.to_ascii_lowercase())),
             Kind::Text => quote(record, cell),
         }

@@ -66,13 +66,17 @@ impl Input {
         let (mut file, read) = (input.open()?, Cell::new(0));
         let start = file.stream_position().map_err(|error| input.unreadable(&error))?;
         let mut records = input.records(Counted(file, &read))?;
-        let mut last = 0;
+        let (mut last, mut is_empty) = (0, true);
         while records.next_record().map_err(|error| input.faulty(&error))?.is_some() {
+            is_empty = false;
             if std::mem::replace(&mut last, read.get()) != last {
                 show(last, found.len());
             }
         }
         input.tell(&records, notes);
+        if is_empty {
+            notes.say(&format!("{} has no records", shown(path)));
+        }
         input.checked = Some(Checked { start, bytes: read.get(), survey: records.survey() });
         Ok(input)
     }

@@ -6,7 +6,7 @@ use quantity::{show_bytes, show_duration};
 
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::commands::stream::report::{Row, Listing};
+use crate::commands::stream::report::{Listing, Row};
 use crate::exit::{Exit, Outcome};
 use crate::output::print_rows;
 use crate::runtime::runtime;
