@@ -24,7 +24,11 @@ fn cut_in_half(said: Said, fault: Option<Fault>) -> (u64, u64) {
     }
     let hold = world.open();
     hold.download_chunk(stock.chunk(&world.origin, said)).unwrap();
-    world.runtime.block_on(world.origin.wait_for_bytes(stock.bytes_in_all() / 2));
+    // On a busy machine, many megabytes that were sent still wait in the kernel, where the hold has never seen them.
+    while hold.totals().fetched_bytes < stock.bytes_in_all() / 2 {
+        let more = stock.bytes_in_all().min(world.origin.bytes_sent() + 1);
+        world.runtime.block_on(world.origin.wait_for_bytes(more));
+    }
     hold.close();
     drop(hold);
     let before = world.origin.bytes_sent();
