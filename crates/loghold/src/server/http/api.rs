@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 use host::Clock;
 use http_server::Server;
 use serde_json::Value;
+use streams::NamedStreams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::chunk_report::milliseconds;
@@ -57,6 +58,12 @@ impl Api {
             readers: places(READERS_MAX),
             followers: places(READERS_MAX),
         }
+    }
+
+    pub(super) fn named(&self) -> Result<&NamedStreams, Problem> {
+        let none =
+            || Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them");
+        self.daemon.named.as_ref().ok_or_else(none)
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use hyper::Method;
 use hyper::header::HeaderMap;
-use streams::NamedStreams;
 
 use crate::server::daemon::Now;
 use crate::server::http::api::Api;
@@ -36,12 +35,6 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn named(&self) -> Result<&NamedStreams, Problem> {
-        let none =
-            || Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them");
-        self.api.daemon.named.as_ref().ok_or_else(none)
-    }
-
     pub(super) fn expect(&self, scope: Scope) -> Result<(), Problem> {
         let what = || Problem::new("no_scope", format!("this needs a token with the scope {}", scope.name()));
         self.scopes.has(scope).then_some(()).ok_or_else(what)

@@ -1,6 +1,7 @@
 //! `/v1/log`: translates requests into calls of a stream, for programs that do not use the library.
 
 use axum::body::Body;
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -19,6 +20,8 @@ use crate::commands::log::RECORD_BYTES_MAX;
 use crate::exit::Failure;
 use crate::path_report::PathReport;
 use crate::protocol::{Appended, FRAMES, Trimmed};
+use crate::server::http::api::Api;
+use crate::server::http::body::Share;
 use crate::server::http::call::{Call, Client, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parsed, single};
 use crate::server::http::intake::unpacked;
@@ -160,7 +163,7 @@ impl LogReport {
 
 fn stream_of(call: &Call) -> Result<Stream, Problem> {
     match &call.stream {
-        Some(name) => Ok(call.named()?.get(name)?.stream().clone()),
+        Some(name) => Ok(call.api.named()?.get(name)?.stream().clone()),
         None => call.now.logs.offered.clone().ok_or_else(Problem::no_log),
     }
 }
@@ -217,24 +220,40 @@ pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<A
     let (stream, Call { api, headers, body, client, .. }) = (stream_of(&call), call);
     let (form, key, stream) =
         (form_of(&headers)?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned), stream?);
-    let bytes_max = match client {
-        Client::OwnUser => 2 * RECORD_BYTES_MAX,
-        // Clients at the network address may send less, because the body is kept in memory.
-        Client::Anybody => rtrans::Options::default().record_bytes_max,
-    };
-    let (body, mut share) = unpacked(&api, &headers, body, bytes_max as usize).await?;
-    let append = Append {
-        type_no: appending.type_no.map_or(0, |kind| kind.0),
-        level: appending.durability.map(|level| level.0).unwrap_or_default().into(),
-        behind: appending.behind.map(|behind| behind.0),
-        form,
-        key,
-        body,
-    };
-    api.bodies.grow(&mut share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
+    let (body, mut share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
+    let append = appending.of(&api, (form, body, &mut share), key).await?;
     match stream.change(Change::Append(append)).await? {
         Changed::Appended(appended) => Ok(Created(appended.into())),
         _ => Err(streams::Error::Interrupted.into()),
+    }
+}
+
+/// Returns the size of the largest body. Clients at the network address may send less, because it is kept in memory.
+pub(super) fn bytes_max(client: Client) -> usize {
+    match client {
+        Client::OwnUser => 2 * RECORD_BYTES_MAX as usize,
+        Client::Anybody => rtrans::Options::default().record_bytes_max as usize,
+    }
+}
+
+impl Appending {
+    /// Returns the append of a body, once its share has the memory that the records take until they are written.
+    pub(super) async fn of(
+        self,
+        api: &Api,
+        (form, body, share): (Form, Bytes, &mut Share),
+        key: Option<String>,
+    ) -> Result<Append, Problem> {
+        let append = Append {
+            type_no: self.type_no.map_or(0, |kind| kind.0),
+            level: self.durability.map(|level| level.0).unwrap_or_default().into(),
+            behind: self.behind.map(|behind| behind.0),
+            form,
+            key,
+            body,
+        };
+        api.bodies.grow(share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
+        Ok(append)
     }
 }
 

@@ -139,7 +139,7 @@ impl From<ShapedColumn> for ColumnReport {
 }
 
 pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Problem> {
-    let (all, scheme) = (call.named()?, call.now.chosen.scheme());
+    let (all, scheme) = (call.api.named()?, call.now.chosen.scheme());
     let namespace = all.site().namespace.clone();
     let streams = all.all().iter().map(|named| StreamRow::of(named, &namespace)).collect();
     let engines = call.now.engines.address.map(|address| format!("{scheme}://{address}"));
@@ -147,7 +147,7 @@ pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Probl
 }
 
 pub(super) fn show(call: &Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
-    let all = call.named()?;
+    let all = call.api.named()?;
     report(&*all.get(name_in(call))?, &all.site().namespace)
 }
 
@@ -165,13 +165,13 @@ fn report(named: &NamedStream, namespace: &str) -> Result<Json<StreamReport>, Pr
     }))
 }
 
-pub(super) async fn append(mut call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
-    let (body, bytes_max) = (std::mem::take(&mut call.body), bytes_max(call.client));
+pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
+    let Call { api, headers, body, client, stream, .. } = call;
     let appended = async {
-        let (all, key) = (call.named()?, single(&call.headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
-        let (form, body, mut share) = intake::records(&call.api, &call.headers, body, bytes_max).await?;
-        let append = appending.of(&call.api, (form, body, &mut share), key).await?;
-        Ok(Created(all.append(name_in(&call), append).await?.into()))
+        let (all, key) = (api.named()?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
+        let (form, body, mut share) = intake::records(&api, &headers, body, bytes_max(client)).await?;
+        let append = appending.of(&api, (form, body, &mut share), key).await?;
+        Ok(Created(all.append(&stream.unwrap_or_default(), append).await?.into()))
     };
     appended.await.map_err(Problem::passing)
 }
@@ -180,13 +180,13 @@ pub(super) async fn pin(
     call: Call,
     Pinning { column, kind }: Pinning,
 ) -> Result<Json<StreamReport>, Problem> {
-    let (all, pin) = (call.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
+    let (all, pin) = (call.api.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
     let named = all.pin(name_in(&call), pin).await?;
     blocking(move || report(&named, &all.site().namespace)).await
 }
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
-    call.named()?.remove(name_in(&call)).await?;
+    call.api.named()?.remove(name_in(&call)).await?;
     Ok(Json(Removed { removed: name_in(&call).to_owned() }))
 }
 
