@@ -112,6 +112,11 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations: {code: relay_stuck, summary: "Records of {{ $labels.instance }} are not copied to other machines"}
+      - alert: LogholdNamespaceLost
+        expr: loghold_condition{code="namespace_lost"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: namespace_lost, summary: "Another daemon has taken the streams of {{ $labels.instance }} over"}
       - alert: LogholdConsumerStuck
         expr: loghold_condition{code="consumer_stuck"} > 0
         for: 15m

@@ -70,6 +70,13 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_SEEDS", "1000")],
     },
     Part {
+        name: "a thousand streams",
+        tests: Tests::External(
+            "test_named_streams.py::test_many_small_streams_take_little_and_one_more_is_refused",
+        ),
+        variables: &[("LOGHOLD_STREAMS", "1000")],
+    },
+    Part {
         name: "every bit",
         tests: Tests::Cargo("rtrans", &["--test", "it", "proof::damage::"]),
         variables: &[("LOGHOLD_FLIP_STRIDE", "1")],

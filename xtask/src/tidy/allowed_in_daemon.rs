@@ -220,4 +220,34 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         kinds: &[Clocks, Spawns],
         reason: "the tasks of a stream, and the pauses between their steps",
     },
+    Allowed {
+        file: "crates/streams/src/catalog/shared_store.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the last lists of a store, and how long a request waits for newer ones",
+    },
+    Allowed {
+        file: "crates/streams/src/named/member.rs",
+        kinds: &[Locks],
+        reason: "the settings of a stream, and the end of its steps",
+    },
+    Allowed {
+        file: "crates/streams/src/named/mod.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the streams by name, how long a producer is slowed, and the looks at disk and claim",
+    },
+    Allowed {
+        file: "crates/streams/src/named/room.rs",
+        kinds: &[Locks],
+        reason: "the free bytes, which every append takes from",
+    },
+    Allowed {
+        file: "crates/streams/src/named/start.rs",
+        kinds: &[Spawns],
+        reason: "a question to a store that may hang",
+    },
+    Allowed {
+        file: "crates/streams/src/named/tending.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "the pace of the steps of a stream, each of which may block",
+    },
 ];

@@ -107,7 +107,7 @@ impl From<Condition> for Trouble {
             }
             Concern::NamespaceLost => (
                 "namespace_lost",
-                "send the producers to the other daemon; `loghold log read` gets the unsealed records out of the logs here",
+                "send the producers to the other daemon; `loghold tail` still gets the unsealed records out of the logs here",
             ),
             Concern::RelayStuck => {
                 ("relay_stuck", "keep `loghold log relay` running, and look at its servers")
