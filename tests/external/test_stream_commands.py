@@ -153,9 +153,9 @@ def test_streams_lists_each_stream_with_its_rows(daemon: Daemon) -> None:
 
 
 def test_show_names_each_surprise_and_a_pin_that_mends_it(daemon: Daemon) -> None:
-    daemon.post("s", b'{"total":10,"items":[{"qty":1}],"a.b":1}\n{"total":19.99,"items":[{"qty":"many"}]}')
+    daemon.post("s", b'{"total":10,"items":[{"qty":1}],"e":1,"E":2}\n{"total":19.99,"items":[{"qty":"many"}]}')
     shown = until(lambda: "misfits:" in (text := daemon.run("stream", "show", "s").stdout) and text, "the misfit is counted")
-    assert "widened: total became double at record 2" in shown and "is the column a_b" in shown
+    assert "widened: total became double at record 2" in shown and "the key E is the column E_2" in shown
     assert "left 1 value in _rest, first in record 2" in shown
     [mend] = [line.split("to mend it: loghold ")[1] for line in shown.splitlines() if "to mend it" in line and "qty" in line]
     mended = daemon.run(*shlex.split(mend)).stdout

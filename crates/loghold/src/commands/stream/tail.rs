@@ -50,15 +50,15 @@ pub(crate) fn run(arguments: &TailArguments, settings: &Settings) -> Outcome<Exi
 impl Tail<'_> {
     async fn print_all(&mut self) -> Outcome<Exit> {
         let TailArguments { stream, follow, lines, consumer, .. } = self.arguments;
-        let report::Stream { first, next, .. } = self.client.get(&[&stream.name]).await?;
+        let report::Stream { first, next, consumers, .. } = self.client.get(&[&stream.name]).await?;
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { LINES });
         let from = next.saturating_sub(lines).max(first);
-        // A consumer that exists begins at its own position, which may be before `from`.
-        let limit = if consumer.is_some() { next - first } else { next - from }.to_string();
-        let from = from.to_string();
-        let mut query =
-            vec![("from", from.as_str()), if *follow { ("follow", "true") } else { ("limit", &limit) }];
+        // A consumer that exists begins at its own position, which `from` would override.
+        let is_known = consumers.iter().any(|known| Some(&known.name) == consumer.as_ref());
+        let (limit, from) = ((next - if is_known { first } else { from }).to_string(), from.to_string());
+        let mut query = vec![if *follow { ("follow", "true") } else { ("limit", limit.as_str()) }];
+        query.extend((!is_known).then_some(("from", from.as_str())));
         query.extend(consumer.as_deref().map(|name| ("consumer", name)));
         loop {
             let request = || {
