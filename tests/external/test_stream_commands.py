@@ -5,18 +5,19 @@ import gzip
 import json
 import os
 import pathlib
+import pickle
 import pty
 import select
 import shlex
 import signal
 import subprocess
 import sys
+import typing
 
-import polars
 import pytest
 import zstandard
 
-from hold import WAIT_SECONDS_MAX, until
+from hold import RUN_SECONDS_MAX, WAIT_SECONDS_MAX, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from test_intake import ARRAY, INDENTED, LINES, RECORDS, TOKEN, peak_bytes
 from test_python_client import proxy
@@ -34,6 +35,13 @@ def numbered(numbers: range) -> bytes:
 def next_line(command: subprocess.Popen[bytes]) -> bytes:
     assert command.stdout and select.select([command.stdout], [], [], WAIT_SECONDS_MAX)[0], "no line has come"
     return command.stdout.readline()
+
+
+def of_stream(daemon: Daemon, name: str, expression: str) -> typing.Any:
+    """Evaluates it in a process of its own, because the threads of an engine stay in the network in which they began."""
+    program = f"import loghold, pickle, sys; stream = loghold.Hold({daemon.address!r}).stream({name!r}); pickle.dump({expression}, sys.stdout.buffer)"
+    variables = daemon.environment | {"PYTHONPATH": str(pathlib.Path(loghold.__file__).parents[1])}
+    return pickle.loads(subprocess.check_output([sys.executable, "-c", program], env=variables, timeout=RUN_SECONDS_MAX))
 
 
 def test_append_reads_every_form_from_files_and_from_stdin(daemon: Daemon) -> None:
@@ -193,7 +201,7 @@ def test_sql_and_python_pass_the_key_of_the_catalog_on(idle: Daemon) -> None:
     idle.give_extensions()
     idle.post("orders", LINES)
     assert idle.run("sql", "-o", "json", "SELECT max(id) AS id FROM orders", LOGHOLD_CATALOG_KEY=key).json() == [{"id": 8}]
-    assert loghold.Hold(idle.address).stream("orders").frame(key).height == 2
+    assert of_stream(idle, "orders", f"stream.frame({key!r}).height") == 2
 
 
 def test_sql_says_what_is_missing_and_how_to_get_it(daemon: Daemon) -> None:
@@ -206,9 +214,9 @@ def test_python_appends_records_and_gets_a_typed_frame(daemon: Daemon) -> None:
     orders = loghold.Hold(daemon.address).stream("web-orders")
     with proxy(daemon.address, [503]) as address:
         assert loghold.Hold(address).stream("web-orders").append({"id": 7, "total": 10, "paid": at}, b'{"id":8,"total":19.99}') == 1
-    frame = orders.frame().sort("id").select("id", "total", "paid")
-    assert frame.rows() == [(7, 10.0, at), (8, 19.99, None)] and frame.dtypes[:2] == [polars.Int64, polars.Float64]
+    frame = of_stream(daemon, "web-orders", "stream.frame().sort('id').select('id', 'total', 'paid')")
+    assert frame.rows() == [(7, 10.0, at), (8, 19.99, None)] and list(map(str, frame.dtypes[:2])) == ["Int64", "Float64"]
     assert orders.extend({"id": number, "text": "x" * 10_000} for number in range(2000)) == 2000
-    assert orders.scan().select(polars.len()).collect().item() == 2002
+    assert of_stream(daemon, "web-orders", "stream.scan().select('id').collect().height") == 2002
     with pytest.raises(TypeError, match="extend"):
         orders.append([{"id": 9}])
