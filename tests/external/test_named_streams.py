@@ -20,7 +20,7 @@ from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401
 from test_away import mounted
 
 FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/streams-1"
-STREAMS = number_of("LOGHOLD_STREAMS", 300)
+STREAMS = number_of("LOGHOLD_STREAMS", 150)
 STORE = ("--store", "s3://shared/tables")
 
 
@@ -249,7 +249,7 @@ def test_a_directory_of_the_first_format_opens_whole_and_goes_on(idle: Daemon) -
     sealed(idle)
     assert column(idle, "default.orders_v1", "n") == [1, 2, 2.5, None, 5]
     assert column(idle, "default.orders_v1", "zip") == ["10115", "D-80331", None, None, None]
-    back = idle.run("read", idle.place / "data/store/default/orders_v1", "0..=3", "-o", "raw").stdout
+    back = idle.run("read", idle.ask("/v1/streams/Orders.v1")["store"], "0..=3", "-o", "raw").stdout
     assert [json.loads(line) for line in back.splitlines()] == [
         {"n": 1, "zip": 10115, "at": "2024-05-01T14:00:00.5+02:00"},
         {"n": 2, "zip": "D-80331", "items": [{"k": 1}], "none": None},

@@ -163,7 +163,6 @@ impl From<streams::Error> for Failure {
                 failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
             }
             Stream::Claimed(_) => failure(Exit::Locked),
-            Stream::Later(_) | Stream::Disk(_) => failure(Exit::Error),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
             Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
             Stream::OldId(_) => failure(Exit::Error)
@@ -174,7 +173,7 @@ impl From<streams::Error> for Failure {
             Stream::Sealed(_) => failure(Exit::Error).hint(
                 "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
             ),
-            Stream::OtherLog(_) | Stream::KeyReused | Stream::Interrupted => failure(Exit::Error),
+            Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }

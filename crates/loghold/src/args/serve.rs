@@ -63,7 +63,9 @@ pub(crate) struct ServeArguments {
     /// Keep named streams in this directory, which is made if necessary
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
     pub(crate) dir: Option<PathBuf>,
-    /// Put the tables of the streams here, such as s3://bucket/prefix [default: below DIR, or as at the first start]
+    #[arg(
+        help = "Put the tables of the streams here, such as s3://bucket/prefix [default: below DIR, or as at the first start]"
+    )]
     #[arg(long, value_name = "URL", env = "LOGHOLD_STREAMS_STORE", value_parser = parse_store)]
     pub(crate) store: Option<Url>,
     /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]

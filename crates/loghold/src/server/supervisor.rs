@@ -67,16 +67,16 @@ impl Supervisor {
         Logs::check(&chosen)?;
         let wanted =
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;
-        let (scratch, names) = room_for_tables(&worker.first_dir);
+        let (scratch, catalog_dir) = room_for_tables(&worker.first_dir);
         let streams = Streams::new(runtime, &scratch, &Clock::system());
         let named =
             chosen.location.as_ref().map(|own| own.open(&chosen.arguments, &chosen.settings, &streams));
         let (named, server) = (named.transpose()?, credentials.server());
         let catalog = match named.clone() {
             Some(named) => {
-                Catalog::of_named(&streams, names, named, (named::BUCKET, chosen.arguments.stale_max))
+                Catalog::of_named(&streams, catalog_dir, named, (named::BUCKET, chosen.arguments.stale_max))
             }
-            None => Catalog::new(&streams, names),
+            None => Catalog::new(&streams, catalog_dir),
         };
         let front = Front::new(
             (&streams, &catalog),

@@ -4,7 +4,7 @@
 //!
 //! Both are written to the store before the first file that uses them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
@@ -350,17 +350,22 @@ fn field_id(number: u32) -> HashMap<String, String> {
 }
 
 impl TableColumn {
-    /// Returns the columns with field ids that are neither structs nor lists.
+    /// Returns the columns with one value in each row, level by level. The name of a struct's field has dots.
     pub(crate) fn of_single(fields: &Fields) -> Vec<TableColumn> {
-        let column = |field: &Field| {
-            let (name, kind) = (field.name().clone(), type_name(field.data_type()));
-            Some(TableColumn { element: None, id: id_of(field)?, name, kind })
-        };
-        fields
-            .iter()
-            .filter(|field| !field.data_type().is_nested())
-            .filter_map(|field| column(field))
-            .collect()
+        let (mut columns, mut ahead) = (Vec::new(), VecDeque::from([(String::new(), fields)]));
+        while let Some((above, fields)) = ahead.pop_front() {
+            for field in fields {
+                let name = format!("{above}{}", field.name());
+                match (field.data_type(), id_of(field)) {
+                    (DataType::Struct(below), _) => ahead.push_back((name + ".", below)),
+                    (DataType::List(_), _) | (_, None) => {}
+                    (of, Some(id)) => {
+                        columns.push(TableColumn { element: None, id, name, kind: type_name(of) })
+                    }
+                }
+            }
+        }
+        columns
     }
 
     /// Checks that a plan uses this column with the same name and type.

@@ -16,6 +16,9 @@ use crate::iceberg::dataset::Dataset;
 /// How many footers are read at most, the newest first. Engines skip older files by their blocks alone.
 const FILES_MAX: usize = 1 << 20;
 
+/// How many columns of a table that shapes itself have ranges. Each takes memory for each chunk.
+const COLUMNS_MAX: usize = 200;
+
 /// A single value, encoded as Iceberg does it.
 type Value = Box<[u8]>;
 
@@ -97,10 +100,10 @@ impl Dataset {
     }
 }
 
-/// Returns the columns at the top of a file by its own names, because a name can move to another field id.
+/// Returns the first columns of a file by its own names, because a name can move to another field id.
 fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
     let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
-    schema.map_or_else(|_| Vec::new(), |schema| TableColumn::of_single(schema.fields()))
+    schema.iter().flat_map(|schema| TableColumn::of_single(schema.fields())).take(COLUMNS_MAX).collect()
 }
 
 /// Returns the ranges of all columns whose values can be compared.
@@ -118,7 +121,11 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
     let mut range: Option<(Value, Value)> = None;
     let mut nulls = 0;
     for group in metadata.row_groups() {
-        let is_it = |part: &&ColumnChunkMetaData| part.column_path().parts() == [column.name.as_str()];
+        let is_it = |part: &&ColumnChunkMetaData| {
+            let path = part.column_path().parts();
+            path == [column.name.as_str()]
+                || (part.column_descr().max_rep_level() == 0 && column.name.split('.').eq(path))
+        };
         let statistics = group.columns().iter().find(is_it)?.statistics()?;
         let nulls_of_group = statistics.null_count_opt()?;
         nulls += nulls_of_group;

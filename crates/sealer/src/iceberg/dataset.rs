@@ -73,7 +73,7 @@ impl Dataset {
         self.tables.keys().chain(self.shaped.iter().map(|shaped| &shaped.file)).map(String::as_str)
     }
 
-    /// Returns the columns at the top of a table.
+    /// Returns the columns of a table. For one that shapes itself, these are only those that can have ranges.
     pub(crate) fn columns(&self, file: &str) -> Option<Cow<'_, [TableColumn]>> {
         let Some(shaped) = self.shaped.as_ref().filter(|shaped| shaped.file == file) else {
             return self.tables.get(file).map(Cow::from);

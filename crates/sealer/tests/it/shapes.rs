@@ -1,6 +1,7 @@
 //! Tests a table that shapes itself in a store: over chunks, compactions, pins and failures.
 
-use rtrans::{Log, TypeNo};
+use host::sim::Random;
+use rtrans::{Log, TransId, TypeNo};
 use sealer::{Compaction, Dataset, Depth, Error, LiveTables, Plan, Scratch, SealedTables, audit, compact};
 use serde_json::{Value, json};
 
@@ -131,5 +132,39 @@ fn a_store_keeps_the_kind_of_columns_that_it_began_with() {
         world.sealer(first, &log).step().unwrap();
         let refused = world.sealer(second, &log).step();
         assert!(matches!(&refused, Err(Error::Plan { key, .. }) if key == "table.columns"), "{refused:?}");
+    }
+}
+
+#[test]
+fn a_table_that_was_kept_up_through_seals_rollbacks_and_pins_equals_one_that_is_read_anew() {
+    for seed in 0..12 {
+        let (world, mut random) = (World::new(seed), Random::new(seed));
+        let (log, store, scratch) = (world.log(), world.memory.store(), Scratch::in_memory(64 << 20));
+        let open = || LiveTables::new(auto(7, ""), &store, &scratch, &world.time.clock());
+        let (live, padding) = (open(), "x".repeat(6 << 10));
+        for _ in 0..60 {
+            let (key, value) = (
+                random.below(6),
+                ["1", "0.5", "\"a\"", "{\"b\":1}"][usize::try_from(random.below(4)).unwrap()],
+            );
+            match random.below(12) {
+                0 => drop(world.sealer(&auto(7, ""), &log).step().unwrap()),
+                1 => drop(world.sealer(&auto(7, &format!("k{key} = 'text'")), &log).step().unwrap()),
+                // Sealed records are final, so this may be refused.
+                2 => drop(log.truncate_after(log.last().and_then(TransId::previous))),
+                _ => {
+                    drop(
+                        log.append(TypeNo(0), format!(r#"{{"k{key}":{value},"p":"{padding}"}}"#).as_bytes()),
+                    );
+                }
+            }
+            live.refresh(log.reader()).unwrap();
+            let (kept, anew) = (live.snapshot(log.reader()).unwrap(), open().snapshot(log.reader()).unwrap());
+            assert_eq!(
+                (kept.shape(), kept.rows("records")),
+                (anew.shape(), log.next_id().get() - 1),
+                "seed {seed}"
+            );
+        }
     }
 }

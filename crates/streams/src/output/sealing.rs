@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use host::locked;
-use rtrans::TransId;
-use sealer::{Error, Plan, Sealer, Source, Step};
+use rtrans::{Reader, TransId};
+use sealer::{Error, Plan, Sealer, Shape, Source, Step};
 
 use crate::log::stream_log::Opened;
 use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
@@ -17,6 +17,10 @@ const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// How often a sealer with unsealed records asks the store although no chunk is due. Another machine may have
 /// sealed them.
 const STEP_EVERY: Duration = Duration::from_mins(1);
+
+/// What a pin counts for each byte of a chunk, whose records are many times as long, and for the chunk's requests.
+const PIN_COST: u64 = 64;
+const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
 
 /// When the next step is worth taking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +83,13 @@ impl Output {
             let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
             let bytes = unsealed_bytes(plan, &log, sealed);
             locked(&self.seen).work.get_or_insert((self.now(), bytes));
+            if started.stepped.is_none() {
+                let rewritten = rewritten_bytes(&started.tables, &log);
+                locked(&self.seen)
+                    .work
+                    .iter_mut()
+                    .for_each(|(_, all)| *all = rewritten.saturating_add(bytes));
+            }
             started.stepped = None;
             let done = started.sealer.step()?;
             started.stepped = Some((self.now(), done != Step::Waiting { records: 0 }));
@@ -149,4 +160,19 @@ impl Output {
         (seen.sealer_failure, seen.work, seen.retrying) = (Some(error), None, None);
         Turn::After(pause)
     }
+}
+
+/// Estimates the records that a sealer's first step makes again, because the table lacks a pin of the plan. That may
+/// take hours, which is no sign of a sealer that is stuck.
+fn rewritten_bytes(Tables { plan, live, .. }: &Tables, log: &Reader) -> u64 {
+    let pins = plan.pins();
+    if pins.is_empty() || live.refresh(log).is_err() {
+        return 0;
+    }
+    let lacks_pin = |shape: &Shape| pins.iter().any(|pin| !shape.pins().contains(pin));
+    let table =
+        live.outlook(log).map(|outlook| outlook.dataset).filter(|table| table.shape().is_some_and(lacks_pin));
+    table.map_or(0, |table| {
+        table.sealed_bytes().saturating_mul(PIN_COST) + PIN_BYTES_PER_CHUNK * table.chunks().len() as u64
+    })
 }

@@ -60,12 +60,17 @@ impl Budget {
             return Ok(());
         }
         let is_same_room = share.0.as_ref().is_some_and(|held| Arc::ptr_eq(held.semaphore(), room));
-        let more = Arc::clone(room).acquire_many_owned(if is_same_room { units - held } else { units });
+        let lacking = if is_same_room { units - held } else { units };
         // Requests that hold a share may wait for each other, so they give up sooner than those in the queue.
-        let more = timeout(if is_same_room { WAIT_MAX / 10 } else { WAIT_MAX }, more)
-            .await
-            .ok()
-            .and_then(Result::ok);
+        let time_max = if is_same_room { WAIT_MAX / 10 } else { WAIT_MAX };
+        let more = match Arc::clone(room).try_acquire_many_owned(lacking) {
+            Ok(more) => Some(more),
+            // Waiting is rare, and the future of every append would have room for it.
+            Err(_) => Box::pin(timeout(time_max, Arc::clone(room).acquire_many_owned(lacking)))
+                .await
+                .ok()
+                .and_then(Result::ok),
+        };
         let more = more
             .ok_or_else(|| Problem::new("busy", "other requests take all memory that there is for bodies"))?;
         match share.0.as_mut().filter(|_| is_same_room) {
@@ -121,7 +126,7 @@ impl Budget {
                 let waits =
                     header(headers, EXPECT).is_some_and(|what| what.eq_ignore_ascii_case("100-continue"));
                 if problem.code != "too_slow" && (has_begun || !waits) {
-                    skip(body, bytes_max.saturating_mul(4)).await;
+                    Box::pin(skip(body, bytes_max.saturating_mul(4))).await;
                 }
                 Err(problem)
             }
@@ -147,7 +152,7 @@ pub(super) async fn expect_empty(body: Body) -> Result<(), Problem> {
     if body.is_end_stream() {
         return Ok(());
     }
-    let read = timeout(TIME_MAX, Limited::new(body, UNWANTED_BYTES_MAX).collect()).await;
+    let read = Box::pin(timeout(TIME_MAX, Limited::new(body, UNWANTED_BYTES_MAX).collect())).await;
     match read.map(|read| read.map(Collected::to_bytes)) {
         Ok(Ok(body)) if matches!(body.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
         Err(_) => Err(Problem::new("too_slow", "the request did not come to its end in a minute")),

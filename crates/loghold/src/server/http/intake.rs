@@ -56,7 +56,8 @@ pub(super) async fn unpacked(
     let (body, mut share) = api.bodies.read(headers, body, bytes_max).await?;
     let Some(packing) = packing else { return Ok((body, share)) };
     let sizes = GROWTH * body.len()..bytes_max;
-    let plain = convert(api, &mut share, body, sizes, move |body, limit| packing.unpack(body, limit)).await?;
+    let unpack = move |body: &[u8], limit| packing.unpack(body, limit);
+    let plain = Box::pin(convert(api, &mut share, body, sizes, unpack)).await?;
     Ok((plain, share))
 }
 

@@ -60,7 +60,8 @@ impl<T: Serialize + JsonSchema + Send + 'static> Reply for Created<T> {
     }
 
     fn response(self) -> Response<Body> {
-        let mut answer = Json(self.0).response();
+        // People make things with curl, whose next prompt would begin within this line.
+        let mut answer = text(JSON, serde_json::to_string(&self.0).unwrap_or_default() + "\n");
         *answer.status_mut() = StatusCode::CREATED;
         answer
     }

@@ -9,8 +9,8 @@ use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::routing::{MethodFilter, MethodRouter};
 use data_manager::suggestion::nearest;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryFutureExt};
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::http::request::Parts;
@@ -83,8 +83,11 @@ impl Path {
         F: Future<Output = Result<R, Problem>> + Send + 'static,
     {
         self.route::<P, R>(Box::new(move |call, given| {
-            let answer = read(given).map(|parameters| answer(call, parameters));
-            Box::pin(async { Ok(answer?.await?.response()) })
+            // An async block around the answer would have room for it twice, and copy it.
+            match read(given) {
+                Ok(parameters) => Box::pin(answer(call, parameters).map_ok(R::response)),
+                Err(problem) => Box::pin(std::future::ready(Err(problem))),
+            }
         }))
     }
 
@@ -281,7 +284,7 @@ pub(super) fn of(routes: Vec<Route>, api: &Arc<Api>) -> Router {
                 .response(),
         )
     };
-    by_path.into_iter().fold(Router::new().fallback(unknown), |router, (path, routes)| {
+    let all = by_path.into_iter().fold(Router::new().fallback(unknown), |router, (path, routes)| {
         let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(" and ");
         let other = move |request: Request| {
             std::future::ready(no_method(&methods, request.uri().path(), request.method()).response())
@@ -292,7 +295,9 @@ pub(super) fn of(routes: Vec<Route>, api: &Arc<Api>) -> Router {
             methods.on(filter, move |request: Request| Arc::clone(&route).answer(Arc::clone(&api), request))
         });
         router.route(path, methods)
-    })
+    });
+    // Without this, axum makes the service of a route anew for each request.
+    all.with_state(())
 }
 
 fn no_method(methods: &str, path: &str, method: &Method) -> Problem {
