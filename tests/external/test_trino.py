@@ -1,5 +1,6 @@
 """Trino reads the tables of a daemon. It is large and slow to start, so only `cargo xtask prove` runs these tests."""
 
+import contextlib
 import datetime
 import json
 import os
@@ -14,6 +15,7 @@ import pytest
 
 from hold import environment, number_of, until
 from servers import free_port
+from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
 from test_catalog import network  # noqa: F401 - a fixture
 
@@ -86,16 +88,22 @@ class Trino:
             request = urllib.request.Request(page["nextUri"], headers=headers)
 
 
-@pytest.fixture
-def trino(stream: Streaming) -> Iterator[Trino]:
-    stream.write_plan(records=10, columns='{ name = "f", type = "f64" },')
-    server = Trino(stream.place / "trino", stream.serve().address)
+@contextlib.contextmanager
+def started(place: pathlib.Path, address: str) -> Iterator[Trino]:
+    server = Trino(place / "trino", address)
     try:
         until(server.has_started, "Trino has started", 600)
         yield server
     finally:
         server.process.kill()
         server.process.wait()
+
+
+@pytest.fixture
+def trino(stream: Streaming) -> Iterator[Trino]:
+    stream.write_plan(records=10, columns='{ name = "f", type = "f64" },')
+    with started(stream.place, stream.serve().address) as server:
+        yield server
 
 
 def test_trino_sees_each_record_at_once_skips_files_rightly_and_gets_no_false_past(stream: Streaming, trino: Trino) -> None:
@@ -121,3 +129,20 @@ def test_trino_sees_each_record_at_once_skips_files_rightly_and_gets_no_false_pa
     with pytest.raises(Refused):
         trino.sql("DROP TABLE lh.d.t")
     assert trino.sql("SELECT count(*) FROM lh.d.t") == [[ROUNDS]]
+
+
+def test_trino_reads_the_older_files_of_a_stream_after_nested_columns_have_widened(idle: Daemon) -> None:
+    def send(value: float, **more: str) -> None:
+        idle.post("t", json.dumps({"v": value, "box": {"v": value, **more}, "vs": [value], "boxes": [{"v": value}]}).encode())
+
+    idle.serve("--seal-after", "10ms")
+    for value in (-3, 11):
+        send(value)
+        until(lambda: idle.ask("/v1/streams/t")["unsealed"] == 0, "the record is sealed")
+    with started(idle.place, "127.0.0.1:9000") as trino:
+        assert trino.sql("SELECT DISTINCT typeof(box.v) FROM lh.default.t") == [["bigint"]]
+        send(10.5, label="new")
+        assert trino.sql("SELECT box.label FROM lh.default.t ORDER BY _record") == [[None], [None], ["new"]]
+        for column in ("v", "box.v", "vs[1]", "boxes[1].v"):
+            assert trino.sql(f"SELECT {column} FROM lh.default.t ORDER BY _record") == [[-3], [11], [10.5]]
+            assert trino.sql(f"SELECT _record FROM lh.default.t WHERE {column} > 10.25 ORDER BY 1") == [[2], [3]]

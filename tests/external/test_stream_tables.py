@@ -1,0 +1,286 @@
+"""What is sent to a stream comes back from its table, value by value, in DuckDB, PyIceberg, Polars and ClickHouse.
+All tests run in a network with loopback only."""
+
+import contextlib
+import json
+import os
+import pathlib
+import pickle
+import random
+import subprocess
+import sys
+import warnings
+from collections.abc import Iterator
+from typing import Any
+
+import pyarrow
+import pyarrow.compute
+import pytest
+
+import made_events
+import stream_rows
+from engines import HTTPFS
+from hold import environment, until
+from stream_cases import CASES, Case
+from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
+from stream_reader import CATALOG, COMPARISONS, Filter
+from test_catalog import CHDB
+
+HERE = pathlib.Path(__file__).resolve().parent
+DATA = pathlib.Path(os.environ.get("LOGHOLD_TEST_DATA") or HERE.parents[2] / "shared/data")
+REAL_FILES = ["events/earthquakes.jsonl", "events/flights.json", "events/movies.json", "ethereum/head.jsonl"]
+FURTHER_CASES = DATA.parent / "research/shapes/cases.jsonl"
+
+ENGINES = ["DuckDB", "PyIceberg", "Polars", "ClickHouse"]
+AT_ONCE, NEVER = "10ms", "1h"
+
+
+class Refused(Exception):
+    """An engine has answered with an error."""
+
+
+class Streams:
+    """A daemon, what it was sent, and engines that stay connected through its restarts."""
+
+    def __init__(self, daemon: Daemon, stack: contextlib.ExitStack) -> None:
+        self.daemon, self.stack = daemon, stack
+        self.sent: dict[str, list[Any]] = {}
+        self.checked: dict[tuple[str, str], tuple[stream_rows.Column, list[Any], pyarrow.Table]] = {}
+        self.readers: dict[str, subprocess.Popen[bytes]] = {}
+
+    def restart(self, seal_after: str) -> None:
+        self.daemon.kill()
+        self.daemon.serve("--seal-after", seal_after)
+
+    def connect(self, *engines: str) -> None:
+        access = {"AWS_ENDPOINT_URL": CATALOG, "AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_EC2_METADATA_DISABLED": "true"}
+        for path in (HTTPFS, CHDB):
+            if names := [name for name in engines if (name == "ClickHouse") == (path == CHDB)]:
+                words, variables = [sys.executable, str(HERE / "stream_reader.py"), *names], environment(TZ="UTC", PYTHONPATH=str(path), **access)
+                reader = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, cwd=self.daemon.place)
+                self.stack.enter_context(reader)
+                self.stack.callback(reader.kill)
+                self.readers |= dict.fromkeys(names, reader)
+
+    def send(self, name: str, records: list[bytes]) -> None:
+        body = b"".join(len(record).to_bytes(4, "little") + record for record in records)
+        self.daemon.post(name, body, Content_Type="application/x-loghold-records")
+        self.sent.setdefault(name, []).extend(map(stream_rows.meaning, records))
+
+    def show(self, name: str) -> Any:
+        return self.daemon.ask(f"/v1/streams/{name}")
+
+    def types(self, name: str) -> dict[str, str]:
+        return {column["path"]: column["type"] for column in self.show(name)["columns"]}
+
+    def unsealed(self) -> int:
+        return sum(stream["unsealed"] for stream in self.daemon.ask("/v1/streams")["streams"])
+
+    def await_seals(self) -> None:
+        until(lambda: self.unsealed() == 0, "all records are sealed")
+
+    def pin(self, name: str, path: str, kind: str) -> None:
+        self.daemon.run("stream", "pin", name, path, kind)
+
+    def ask(self, engine: str, verb: str, name: str, argument: object = None) -> Any:
+        reader = self.readers[engine]
+        assert reader.stdin and reader.stdout
+        pickle.dump((engine, verb, (name.lower().replace(".", "_").replace("-", "_"), argument)), reader.stdin)
+        reader.stdin.flush()
+        error, answer = pickle.load(reader.stdout)
+        if error:
+            raise Refused(f"{engine}, {name}: {error}")
+        return answer
+
+    def rows(self, engine: str, name: str, condition: Filter | None = None) -> pyarrow.Table:
+        table = self.ask(engine, "rows", name, condition)
+        if isinstance(table, bytes):
+            table = pyarrow.ipc.open_stream(table).read_all() if table else pyarrow.table({"_record": pyarrow.array([], "int64")})
+        return table.take(pyarrow.compute.sort_indices(table["_record"]))
+
+    def check(self, stage: str) -> None:
+        """Each engine has one row for each record, and the record can be made from it."""
+        for name, sent in self.sent.items():
+            root = stream_rows.tree(self.show(name)["columns"], sent)
+            for engine in self.readers:
+                rows = self.rows(engine, name)
+                assert rows["_record"].to_pylist() == list(range(1, len(sent) + 1)), (stage, engine, name)
+                # Python is slow, so rows that equal those of an earlier stage are not turned into records again.
+                if self.checked.get((engine, name)) != (root, sent, rows):
+                    for row, record in zip(rows.to_pylist(), sent, strict=True):
+                        assert stream_rows.record(root, row) == record, (stage, engine, name, row)
+                    self.checked[engine, name] = (root, list(sent), rows)
+
+    def merge(self, name: str) -> None:
+        plan = f'dataset = "{name}"\nstore = "{self.show(name)["store"]}"\n[[table]]\nfile = "records.parquet"\ncolumns = "auto"\n'
+        self.daemon.run("store", "compact", "--plan", "-", stdin=plan.encode())
+
+    def files(self, name: str, condition: Filter | None = None) -> int:
+        """Returns how many files a query opens."""
+        return int(self.ask("PyIceberg", "files", name, condition))
+
+
+@pytest.fixture
+def streams(idle: Daemon) -> Iterator[Streams]:
+    with contextlib.ExitStack() as stack:
+        yield Streams(idle, stack)
+
+
+def real_events() -> dict[pathlib.Path, list[bytes]]:
+    """Returns the records of each file that is there."""
+    events = {}
+    for path in (DATA / name for name in REAL_FILES):
+        if not path.is_file():
+            warnings.warn(f"{path} is missing, so its records are left out", stacklevel=2)
+        elif path.suffix == ".jsonl":
+            events[path] = path.read_bytes().splitlines()
+        else:
+            events[path] = [json.dumps(record).encode() for record in json.loads(path.read_bytes())]
+    return events
+
+
+def test_every_value_comes_back_unsealed_after_a_kill_sealed_merged_and_pinned(streams: Streams, dice: random.Random) -> None:
+    real = real_events()
+    streams.restart(NEVER)
+    streams.connect(*ENGINES)
+    streams.send("deliveries", made_events.deliveries(dice, 0, 20))
+    for path, records in real.items():
+        streams.send(path.stem, records[:2])
+    streams.check("nothing is sealed")
+
+    # The first chunks lack columns and widenings that later records bring.
+    streams.restart(AT_ONCE)
+    for era in (1, 2):
+        streams.await_seals()
+        streams.send("deliveries", made_events.deliveries(dice, era, 40))
+    streams.await_seals()
+    streams.restart(NEVER)
+    streams.send("deliveries", made_events.deliveries(dice, 3, 300))
+    for path, records in real.items():
+        streams.daemon.run("append", path.stem, path)
+        streams.sent[path.stem] += map(stream_rows.meaning, records)
+    streams.check("most records are unsealed")
+
+    # Records would also come back from a table that had everything in `_rest`.
+    expected = {"fee": "double", "route.stops[]": "double", "parcels[].box.sides[]": "double", "van_id": "long", "due": "time", "left_at": "time"}
+    assert streams.types("deliveries").items() >= expected.items()
+    for name in streams.sent:
+        clean = 100 if name == "deliveries" else len(streams.sent[name])
+        assert streams.ask("DuckDB", "sql", name, f"SELECT count(_rest), count(_raw) FROM t WHERE _record <= {clean}") == [(0, 0)], name
+
+    unsealed = streams.unsealed()
+    streams.restart(NEVER)
+    assert streams.unsealed() == unsealed > 0
+    streams.check("after a kill")
+
+    streams.restart(AT_ONCE)
+    streams.await_seals()
+    assert all(streams.files(name) > 1 for name in streams.sent)
+    streams.check("sealed")
+
+    for name in streams.sent:
+        streams.merge(name)
+    streams.restart(AT_ONCE)
+    assert all(streams.files(name) == 1 for name in streams.sent)
+    streams.check("merged")
+
+    pins = [("deliveries", "fee", "text"), ("deliveries", "parcels[].kilos", "decimal(9,2)"), ("deliveries", "route.driver", "json")]
+    pins += [("earthquakes", "properties.mag", "decimal(4,1)"), ("movies", "Title", "json")]
+    for name, path, kind in pins:
+        if name in streams.sent:
+            streams.pin(name, path, kind)
+    streams.send("deliveries", made_events.deliveries(dice, 3, 20))
+    streams.sent = {name: streams.sent[name] for name, _, _ in pins if name in streams.sent}
+    streams.check("pinned")
+    assert streams.ask("DuckDB", "sql", "deliveries", "SELECT DISTINCT typeof(fee), typeof(parcels[1].kilos) FROM t") == [("VARCHAR", "DECIMAL(9,2)")]
+
+
+def test_a_filter_on_a_widened_column_finds_the_rows_of_every_file(streams: Streams) -> None:
+    values: list[float] = []
+
+    def send(*numbers: float) -> None:
+        values.extend(numbers)
+        streams.send("t1", [json.dumps({"v": v, "box": {"v": v}, "list": [v], "boxes": [{"v": v}]}).encode() for v in numbers])
+
+    def check(stage: str) -> None:
+        for engine in ENGINES:
+            # PyIceberg has no filters on lists.
+            for column in ["v", "box.v"] + ["list[1]", "boxes[1].v"] * (engine != "PyIceberg"):
+                for sign, bound in [("<", -2.5), ("=", 11), (">", 10.5)]:
+                    found = streams.rows(engine, "t1", (column, sign, bound))["_record"].to_pylist()
+                    assert found == [n for n, v in enumerate(values, 1) if COMPARISONS[sign](v, bound)], (stage, engine, column, sign, bound)
+
+    streams.restart(AT_ONCE)
+    streams.connect(*ENGINES)
+    for numbers in ([-3, -2], [10, 11], [2**53]):
+        send(*numbers)
+        streams.await_seals()
+    streams.restart(NEVER)
+    send(12)
+    send(-2.75, 10.5)
+    # Bounds are read in the background. Without them no file would be skipped, rightly or wrongly.
+    until(lambda: streams.files("t1", ("v", "<", -2.5)) == 2, "files are skipped")
+    check("only an unsealed record has widened the columns")
+
+    streams.restart(AT_ONCE)
+    streams.await_seals()
+    until(lambda: streams.files("t1", ("v", "<", -2.5)) == 2, "files are skipped")
+    check("sealed")
+    streams.merge("t1")
+    # The running daemon learns of the merge when it seals again.
+    send(11.5)
+    streams.await_seals()
+    until(lambda: streams.files("t1") == 2, "the table has the merged file and the new one")
+    check("merged")
+
+
+def test_connected_engines_follow_tables_that_appear_grow_and_are_made_again(streams: Streams) -> None:
+    def expect_no_table(name: str) -> None:
+        for engine in ENGINES:
+            with pytest.raises(Refused, match="(?i)does not exist|NoSuchTable|UNKNOWN_TABLE"):
+                streams.rows(engine, name)
+
+    name = "Shop.EU-orders"
+    streams.restart(AT_ONCE)
+    streams.connect(*ENGINES)
+    expect_no_table(name)
+    for record in (b'{"n":1}', b'{"n":2,"to":{"city":"Oslo"}}', b'{"n":2.5,"to":{"zip":150}}'):
+        streams.send(name, [record])
+        streams.check(record.decode())
+    assert streams.show(name)["table"] == "default.shop_eu_orders"
+    streams.await_seals()
+
+    streams.daemon.run("stream", "rm", name, "--yes")
+    streams.sent.clear()
+    expect_no_table(name)
+    # The same field ids get other names and types.
+    streams.send(name, [b'{"to":"Bergen","n":[true]}'])
+    streams.check("made again")
+    streams.await_seals()
+    streams.check("made again and sealed")
+
+    streams.sent = {"empty": []}
+    streams.pin("empty", "total", "decimal(9,2)")
+    streams.check("pinned before its first record")
+    streams.send("empty", [b'{"total":3}'])
+    streams.check("its first record")
+    assert streams.ask("DuckDB", "sql", "empty", "SELECT total::VARCHAR FROM t") == [("3.00",)]
+
+
+def test_tables_follow_the_rule_as_its_examples_state_it(streams: Streams) -> None:
+    further = [Case(**json.loads(line)) for line in FURTHER_CASES.read_text().splitlines()] if FURTHER_CASES.is_file() else []
+    cases = {f"case{n}": case for n, case in enumerate(CASES + further)}
+    streams.restart(AT_ONCE)
+    streams.connect("DuckDB")
+    for name, case in cases.items():
+        for path, kind in case.pins.items():
+            streams.pin(name, path, kind)
+    # Each record gets a file of its own, so every change of a shape lies between two files.
+    for turn in range(max(len(case.records) for case in cases.values())):
+        for name, case in cases.items():
+            if turn < len(case.records):
+                streams.send(name, [case.records[turn].encode()])
+        streams.await_seals()
+    found = {case.name: list(map(list, streams.ask("DuckDB", "sql", name, case.sql))) for name, case in cases.items()}
+    assert found == {case.name: case.expect for case in cases.values()}
+    streams.check("sealed")
