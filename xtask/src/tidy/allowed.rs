@@ -580,11 +580,6 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "some releases are installed at a time, and waited for",
     },
     Allowed {
-        file: "crates/demo/src/main.rs",
-        kinds: &[Locks, Spawns],
-        reason: "hears ^C while the demo works",
-    },
-    Allowed {
         file: "crates/demo/src/site.rs",
         kinds: &[Clocks, Locks, Spawns],
         reason: "a web server whose answers fail once, and stand still",
