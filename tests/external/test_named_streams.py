@@ -161,6 +161,32 @@ def test_a_new_machine_takes_the_streams_over_and_the_old_one_gives_them_up(idle
         assert "belongs to" in idle.run("serve", idle.place / "data", code=8).stderr
 
 
+def test_a_restored_directory_says_what_it_lacks_and_keeps_the_records_of_both(idle: Daemon) -> None:
+    store = ("--store", idle.place / "store", "--seal-after", "100ms")
+    idle.serve(*store)
+    send(idle, "orders", 1)
+    sealed(idle)
+    idle.kill()
+    shutil.copytree(idle.place / "data", idle.place / "backup", ignore=shutil.ignore_patterns("hold"))
+    idle.serve(*store)
+    send(idle, "orders", 2)
+    send(idle, "later", 7)
+    sealed(idle)
+    idle.kill()
+    shutil.rmtree(idle.place / "data")
+    (idle.place / "backup").rename(idle.place / "data")
+    idle.serve(*store)
+    send(idle, "orders", 3)
+
+    def advised() -> str:
+        return " ".join(trouble["what"] for trouble in idle.ask("/v1/status")["troubles"] if "--take-over" in trouble["what"])
+
+    until(lambda: "orders" in advised() and "later" in advised(), "both streams are named")
+    idle.kill()
+    idle.serve(*store, "--take-over")
+    assert [column(idle, table, "n") for table in ("default.orders", "default.later")] == [[1, 2, 3], [7]]
+
+
 def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) -> None:
     def serve() -> int:
         began = time.monotonic()

@@ -233,7 +233,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     Allowed {
         file: "crates/streams/src/named/mod.rs",
         kinds: &[Locks, Clocks, Spawns],
-        reason: "the streams by name, how long a producer is slowed, and the looks at disk and claim",
+        reason: "the streams by name, how long a producer is slowed, and logs that go to rest",
     },
     Allowed {
         file: "crates/streams/src/named/room.rs",
@@ -249,5 +249,10 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/streams/src/named/tending.rs",
         kinds: &[Clocks, Spawns],
         reason: "the pace of the steps of a stream, each of which may block",
+    },
+    Allowed {
+        file: "crates/streams/src/named/watching.rs",
+        kinds: &[Clocks],
+        reason: "how often the disk and the claim are looked at",
     },
 ];

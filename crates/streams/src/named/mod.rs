@@ -10,6 +10,7 @@ mod plan;
 mod room;
 mod start;
 mod tending;
+mod watching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -20,7 +21,7 @@ use std::time::Duration;
 use host::locked;
 use sealer::Pin;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::change::{Change, Changed};
 use crate::condition::{Concern, Condition};
@@ -38,6 +39,7 @@ use crate::named::plan::CHUNK_BYTES;
 pub(crate) use crate::named::plan::RECORDS;
 pub use crate::named::start::Site;
 use crate::named::tending::{Turns, tend};
+use crate::named::watching::{watch_room, watch_store};
 use crate::streams::Streams;
 use crate::tasks::Task;
 
@@ -48,9 +50,9 @@ const AWAKE_MAX: usize = 64;
 const UNSEALED_BYTES_MAX: u64 = 4 * CHUNK_BYTES;
 const SLOWED_MAX: Duration = Duration::from_secs(2);
 
-/// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
-const ROOM_EVERY: Duration = Duration::from_millis(500);
-const CLAIM_EVERY: Duration = Duration::from_secs(10);
+/// What mends a log and a table that do not belong together. It ends a sentence.
+const TAKE_OVER: &str =
+    " (after a restored backup, start the daemon once with --take-over, which keeps the records of both)";
 
 /// How many streams can be made or removed at a time.
 const CHANGES_MAX: usize = 8;
@@ -81,7 +83,7 @@ struct State {
     making: usize,
     /// The tables whose streams are removed, and whose files are not gone yet.
     removed: BTreeSet<String>,
-    /// The tables whose descriptions cannot be read, with the reasons.
+    /// The tables whose streams cannot be opened, with the reasons.
     unreadable: BTreeMap<String, String>,
     /// The streams that were used last, the newest at the end.
     awake: VecDeque<Weak<NamedStream>>,
@@ -358,7 +360,12 @@ impl NamedStreams {
             .collect();
         drop(state);
         conditions.extend(self.0.turns.room.is_full().then(|| Concern::LogFull.because(self.lacks_room())));
-        conditions.extend(self.all().iter().flat_map(|named| named.stream().health()));
+        for named in self.all() {
+            let advice = if named.output.has_other_history() { TAKE_OVER } else { "" };
+            conditions.extend(
+                named.stream().health().into_iter().map(|one| one.concern.because(one.what + advice)),
+            );
+        }
         conditions
     }
 
@@ -375,42 +382,13 @@ impl NamedStreams {
 }
 
 impl State {
+    fn knows(&self, table: &str) -> bool {
+        self.members.contains_key(table)
+            || self.removed.contains(table)
+            || self.unreadable.contains_key(table)
+    }
+
     fn expect_own(&self) -> Result<(), Error> {
         self.lost_to.clone().map_or(Ok(()), |taken| Err(Error::Claimed(taken)))
-    }
-}
-
-async fn watch_room(own: &Weak<Shared>) {
-    while let Some(own) = own.upgrade().map(NamedStreams) {
-        drop(tokio::task::spawn_blocking(move || own.look_at_room()).await);
-        sleep(ROOM_EVERY).await;
-    }
-}
-
-/// Notices a take-over, and finishes the removals that a failure or a crash has interrupted.
-async fn watch_store(own: &Weak<Shared>, claim: u64) {
-    while let Some(own) = own.upgrade().map(NamedStreams) {
-        let site = own.0.site.clone();
-        match blocking(move || claim::successor(&site.store, &site.namespace, claim)).await {
-            Ok(Some(taken)) => {
-                tracing::warn!("{taken}: this one takes no more records, and seals none");
-                let mut state = locked(&own.0.state);
-                state.lost_to = Some(taken);
-                state.members.values_mut().for_each(|(_, task)| *task = None);
-                return;
-            }
-            Ok(None) => {
-                let removed = locked(&own.0.state).removed.clone();
-                for table in removed {
-                    let (own, turn) = (own.clone(), own.turn_for(&table).await);
-                    let _tried_again =
-                        blocking(move || own.finish_removal(&table).map(|()| drop(turn))).await;
-                }
-            }
-            // The sealers report a store that fails.
-            Err(_) => {}
-        }
-        drop(own);
-        sleep(CLAIM_EVERY).await;
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store};
+use sealer::{Dataset, Halt, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store};
 
 use crate::condition::Condition;
 use crate::error::Error;
@@ -334,6 +334,11 @@ impl Output {
     pub(crate) fn is_well(&self) -> bool {
         let seen = locked(&self.seen);
         seen.failure.is_none() && seen.load_failure.is_none() && seen.missing.is_empty()
+    }
+
+    /// Returns whether the sealer has found that the log does not continue the store. It waits for nothing.
+    pub(crate) fn has_other_history(&self) -> bool {
+        matches!(self.sealer_failure(), Some(sealer::Error::Halted(Halt::LogDiffers { .. })))
     }
 
     pub(crate) fn misfits(&self) -> u64 {

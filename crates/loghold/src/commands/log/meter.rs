@@ -50,6 +50,16 @@ impl Meter {
         Meter { verb, clock, began, next_at, bar, is_quiet: notes.is_quiet() }
     }
 
+    /// Draws a bar before the figures, on a terminal and if the whole size is known.
+    pub(crate) fn with_bar(self, bytes_all: Option<u64>) -> Meter {
+        let style = ProgressStyle::with_template("[{bar:20}] {wide_msg}").ok();
+        if let (Some(bar), Some(bytes_all), Some(style)) = (&self.bar, bytes_all, style) {
+            bar.set_style(style.progress_chars("=> "));
+            bar.update(|state| state.set_len(bytes_all));
+        }
+        self
+    }
+
     /// Shows the progress, unless it was shown a moment ago. `more` is called only if it is shown.
     pub(crate) fn show(&mut self, bytes_done: u64, bytes_all: Option<u64>, more: impl FnOnce() -> String) {
         let elapsed = self.clock.monotonic().saturating_sub(self.began);
@@ -60,7 +70,10 @@ impl Meter {
         self.next_at = elapsed.saturating_add(pause);
         let line = format!("{}{}", summary(self.verb, elapsed, bytes_done, bytes_all), more());
         match &self.bar {
-            Some(bar) => bar.set_message(line),
+            Some(bar) => {
+                bar.set_message(line);
+                bar.set_position(bytes_done);
+            }
             // If stderr is closed, nobody reads the progress.
             None => drop(writeln!(std::io::stderr(), "{line}")),
         }

@@ -106,7 +106,7 @@ fn check(arguments: &AppendArguments, notes: &Notes) -> Outcome<Vec<Input>> {
 async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outcome<Exit> {
     let bytes_all: Option<u64> = inputs.iter().map(Input::bytes).sum();
     let batches = start_reading(inputs, client.notes.clone())?;
-    let mut meter = Meter::new(&client.notes, "appended");
+    let mut meter = Meter::new(&client.notes, "appended").with_bar(bytes_all);
     // The keys of a hasher come from the system's random numbers, so no other run has these keys.
     let run = [0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))).concat();
     loop {
