@@ -5,10 +5,11 @@
 //! |---|---|
 //! | [`Plan`] | what to seal, where chunks end, and where to store them |
 //! | [`Shape`], [`Pin`] | the columns of a table that shapes itself, and a type that a person chose |
-//! | [`Proposal`] | a plan for a log, made from its records |
+//! | [`Proposal`] | the plan to begin with |
 //! | [`Sealer`] | the loop that seals, one [`Step`] at a time |
 //! | [`AsyncSealer`] | the same for async programs |
 //! | [`why`] | how far a log is sealed, and what prevents the next chunk |
+//! | [`Misfits`], [`Untaken`] | the records that fit no table, and the values that no column takes |
 //! | [`Reading`] | the records of the chunks, then those of the log, as [`Line`]s |
 //! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the same as Iceberg tables |
 //! | [`LiveStore`] | the same as objects, for engines that list files |
@@ -58,7 +59,7 @@ mod files;
 mod iceberg;
 mod maintain;
 mod plan;
-mod propose;
+mod proposal;
 mod read;
 mod rows;
 mod seal;
@@ -88,16 +89,17 @@ pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
 pub use plan::{
     Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Pending, Plan, Retain, Table,
 };
-pub use propose::Proposal;
+pub use proposal::Proposal;
 pub use read::live_store::{LiveStore, Snapshots};
 pub use read::live_tables::{LiveTables, Outlook};
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
 pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
+pub use rows::untaken::{Untaken, UntakenCount};
 pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};
 pub use seal::sealer::{Sealer, Source, Step};
-pub use seal::why::{SealState, Why, trial, unplaced, why};
+pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{Kind, Pin, Shape, ShapedColumn};
 pub use values::column::{Column, ColumnKind, Decimal};
 pub use values::json_path::JsonPath;

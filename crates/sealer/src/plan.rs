@@ -176,8 +176,19 @@ impl Table {
 
     /// The fields that its filter and its columns read.
     pub(crate) fn places(&self) -> impl Iterator<Item = &JsonPath> {
+        self.filter.conditions.iter().map(|(place, _)| place).chain(self.column_places())
+    }
+
+    /// The fields whose values a row tells: those of its columns, and those for which its filter allows one value.
+    pub(crate) fn kept_places(&self) -> impl Iterator<Item = &JsonPath> {
+        let fixed = self.filter.conditions.iter().filter(|(_, values)| values.len() == 1);
+        fixed.map(|(place, _)| place).chain(self.column_places())
+    }
+
+    /// The fields that its columns read.
+    pub(crate) fn column_places(&self) -> impl Iterator<Item = &JsonPath> {
         let columns = if let Columns::Typed(columns) = &self.columns { columns.as_slice() } else { &[] };
-        self.filter.conditions.iter().map(|(place, _)| place).chain(columns.iter().map(|column| &column.from))
+        columns.iter().map(|column| &column.from)
     }
 }
 

@@ -8,7 +8,14 @@ use crate::args::dir::dir;
 
 /// Lines of at most 78 characters: a narrow terminal would break the plan, which people copy.
 pub(crate) const SEAL_HELP: &str = "\
-A plan is a TOML file. `loghold seal --example` writes one for your log.
+A plan is a TOML file. `loghold seal --example` prints one for any log. Its
+table has columns = \"auto\": each record is one row, each key becomes a
+column, and what fits no column stays in the row, in `_rest`. Such a table is
+the only one of its plan. pins = { price = \"decimal(18,2)\" } in it chooses a
+type, also later: text, json, bool, long, double, decimal(p,s), date, time or
+local_time.
+
+A plan that is written by hand names its blocks, tables and columns:
 
   dataset = \"ethereum-mainnet\"
   store = \"s3://bucket/prefix\"     # or file:///dir, gs://, az://
@@ -47,12 +54,16 @@ Types of columns:
   timestamp_us, timestamp_ns       this unit; kept to the microsecond
   list(TYPE)                       a list of values of one type
 
-`dataset`, `store`, `numbering`, `finality` and one table are required. With
-retain = \"unsealed\" or finality = \"mark\" the sealer is the log's writer, so
-run it inside `loghold serve` if others append.
+`dataset`, `store` and one table are required, and so are `numbering` and
+`finality` unless the columns are \"auto\". With retain = \"unsealed\" or
+finality = \"mark\" the sealer is the log's writer, so run it inside
+`loghold serve` if others append.
 
 A missing value and null fit each column that is not `required`. A record
-that fits no table goes to _rejected.parquet, with the reason.
+that fits no table goes to _rejected.parquet, with the reason. So does one
+with nothing that the plan names: no block, no value of a `where`, and no key
+of a column. Values that no column takes are reported with each chunk and by
+--why, unless a raw table keeps their record.
 
 You can stop sealing at any moment: the same command continues, and no
 record is sealed twice. Sealed chunks never change. To seal a log again, or
@@ -68,6 +79,7 @@ pub(crate) const READ_HELP: &str = "\
 loghold read --plan plan.toml --log DIR 0..100     sealed chunks, then the log
 loghold read s3://bucket/prefix 0..=99             sealed chunks only
 A range is a..b (without b), a..=b, or a.. without an end. If a raw table has all records, they are printed as they were appended. \
+From a table with columns = \"auto\" they have the same values, but their keys may have another order. \
 Otherwise the rows of the typed tables are printed, and those of _rejected. Local chunks are read from the data directory.
 Exit codes: 1 when the log has another history than the store, 3 when the directory of the store is missing, 4 when a part of the range is missing, 5 when a chunk is damaged.";
 
@@ -81,7 +93,7 @@ pub(crate) struct SealArguments {
     /// The plan, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, required_unless_present = "example")]
     pub(crate) plan: Option<PathBuf>,
-    /// Print a plan for this log, or one for any log if --log is missing
+    /// Print a plan that makes one row of each record, with a column for each key
     #[arg(long)]
     pub(crate) example: bool,
     /// Seal the records that are finished now, and end; this is the default

@@ -161,7 +161,7 @@ impl Ground {
         let base = Base { resume: self.resume.moved_to(first), ..self.base() };
         let walk =
             walk_before.clone().map_or_else(|| base.walk_to(&self.plan, log, last).map(Walk::lenient), Ok)?;
-        let Made { mut manifest, last, files, trial, walk } =
+        let Made { mut manifest, last, files, trial, walk, .. } =
             make_from(&self.plan, &self.field_ids, log, (&base, walk), last)?;
         // In SQD's layout a name has the hash of the last block, which does not change with each record.
         manifest.last_hash = None;

@@ -2,4 +2,5 @@
 
 pub(crate) mod tables;
 pub(crate) mod trial;
+pub(crate) mod untaken;
 pub(crate) mod walk;

@@ -10,13 +10,15 @@ use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use chunk_store::{Error, FileKind};
 use rtrans::RecordRef;
 
-use crate::plan::{BLOCK_NUMBER, Columns, Plan, REJECTED, TRANSID, Table};
+use crate::plan::{BLOCK_NUMBER, Columns, Numbering, Plan, REJECTED, TRANSID, Table};
 use crate::rows::trial::Misfits;
+use crate::rows::untaken::TableSet;
 use crate::rows::walk::{Document, Placed};
 use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
+use crate::values::json::Json;
 use crate::values::json_path::Keys;
-use crate::values::value::Cell;
+use crate::values::value::{Cell, shown};
 
 /// A record with its block. Its id is the one that it has in the store.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +53,8 @@ const BATCH_BYTES: usize = 8 << 20;
 pub(crate) struct Tables<'a> {
     filling: Vec<(&'a Table, Filling<'a>)>,
     rejected: Filling<'a>,
+    /// Whether records name their blocks.
+    has_named_blocks: bool,
     /// The records that were rejected so far.
     pub(crate) misfits: Option<Misfits>,
 }
@@ -73,36 +77,74 @@ impl<'a> Tables<'a> {
         Tables {
             filling: tables.collect(),
             rejected: Filling::new(REJECTED, FileKind::Rejected, types, rejected),
+            has_named_blocks: plan.numbering != Numbering::OnePerBlock,
             misfits: None,
         }
     }
 
-    /// Adds a record to each table that wants it. The record is rejected if it names no block, or if it fits
-    /// none of these tables.
-    pub(crate) fn push(&mut self, row: Row<'_>) {
+    /// Adds a record to each table that wants it. The record is rejected if it names no block, if it fits none of
+    /// these tables, or if they find nothing in it. Returns the typed tables that have its rows, unless the record is
+    /// also kept whole.
+    pub(crate) fn push(&mut self, row: Row<'_>) -> TableSet {
         let mut reasons: Vec<String> = row.placed.misfit.iter().cloned().collect();
-        let (mut is_wanted, mut fits) = (false, false);
-        for (table, filling) in self.filling.iter_mut().filter(|(table, _)| table.wants(row)) {
+        let (mut is_wanted, mut is_kept, mut fitted) = (false, false, TableSet::default());
+        let nothing = self.nothing_found(row);
+        for (number, (table, filling)) in self.filling.iter_mut().enumerate() {
+            if !table.wants(row) {
+                continue;
+            }
             is_wanted = true;
             match &table.columns {
-                Columns::Raw => filling.push_raw(row, None),
+                Columns::Raw => {
+                    filling.push_raw(row, None);
+                    is_kept = true;
+                }
                 // Without a block of its own, the record would seem to belong to the previous block.
                 Columns::Typed(_) if row.placed.misfit.is_some() => {}
-                Columns::Typed(columns) => match filling.push(columns, row) {
-                    Ok(()) => fits = true,
-                    Err(reason) => reasons.push(format!("{}: {reason}", table.file)),
+                // A required column has the better reason, so the row is tried first.
+                Columns::Typed(columns) => match (filling.push(columns, row), &nothing) {
+                    (Ok(()), None) => fitted = fitted.with(number),
+                    (Ok(()), Some(reason)) => {
+                        filling.take_back(row);
+                        reasons.push(format!("{}: {reason}", table.file));
+                    }
+                    (Err(reason), _) => reasons.push(format!("{}: {reason}", table.file)),
                 },
             }
         }
         if !is_wanted {
             reasons.push(self.unwanted(row));
         }
-        if reasons.is_empty() || (fits && row.placed.misfit.is_none()) {
-            return;
+        if !reasons.is_empty() && fitted.is_empty() {
+            let why = reasons.join("; ");
+            self.rejected.push_raw(row, Some(&why));
+            Misfits::count(&mut self.misfits, row.record.id, why);
         }
-        let why = reasons.join("; ");
-        self.rejected.push_raw(row, Some(&why));
-        Misfits::count(&mut self.misfits, row.record.id, why);
+        if is_kept { TableSet::default() } else { fitted }
+    }
+
+    /// Returns the reason to reject a record that has nothing which the plan names: no block, no value that a `where`
+    /// asks for, and no key of a column, not even with null. A table without columns only counts records, and finds
+    /// what it needs in each.
+    fn nothing_found(&self, row: Row<'_>) -> Option<String> {
+        let document = row.document.as_ref().ok().filter(|_| !self.has_named_blocks)?;
+        let typed =
+            || self.filling.iter().filter(|(table, _)| table.columns != Columns::Raw && table.wants(row));
+        let finds = |(table, filling): &(&Table, Filling<'_>)| {
+            let mut places = table.column_places().zip(&filling.keys);
+            !table.filter.is_empty()
+                || filling.keys.is_empty()
+                || places.any(|(place, key)| place.find_at(document, *key).is_some())
+        };
+        if typed().any(finds) || typed().next().is_none() {
+            return None;
+        }
+        // The document does not tell null from a missing key. This is rare, so the record may be parsed again.
+        let whole = Json::parse(row.record.bytes).ok()?;
+        if typed().flat_map(|(table, _)| table.column_places()).any(|place| place.is_in(&whole)) {
+            return None;
+        }
+        Some(format!("it has no key of a column: {}", shown(&whole)))
     }
 
     /// Returns why no table wants a record.
@@ -216,6 +258,13 @@ impl<'a> Filling<'a> {
         ids.iter_mut().zip(&row.ids()).for_each(|(column, cell)| column.push(cell));
         self.count(row);
         Ok(())
+    }
+
+    /// Removes the last row, which was made of this record.
+    fn take_back(&mut self, row: Row<'_>) {
+        self.rows -= 1;
+        self.bytes -= row.record.bytes.len();
+        self.columns.iter_mut().for_each(|cells| cells.truncate(self.rows));
     }
 
     fn count(&mut self, row: Row<'_>) {

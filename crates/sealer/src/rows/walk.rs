@@ -69,10 +69,12 @@ pub(crate) fn keys_to_walk(plan: &Plan) -> Keys {
     Keys::of(places_to_walk(plan))
 }
 
-/// Returns the keys that a walk and the tables read.
+/// Returns the keys that a walk and the tables read. Unless a table keeps every record, documents name their other
+/// keys too, so that these can be reported.
 pub(crate) fn keys(plan: &Plan) -> Keys {
     let tables = plan.tables.iter().flat_map(Table::places);
-    Keys::of(places_to_walk(plan).chain(tables))
+    let keys = Keys::of(places_to_walk(plan).chain(tables));
+    if plan.keeps_records() { keys } else { keys.with_names() }
 }
 
 fn places_to_walk(plan: &Plan) -> impl Iterator<Item = &JsonPath> {

@@ -10,6 +10,7 @@ use crate::files::field_ids::FieldIds;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
+use crate::rows::untaken::Untaken;
 use crate::seal::pinning::apply_pins;
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
@@ -79,6 +80,8 @@ pub struct Sealer {
     end: Option<TransId>,
     /// The records that the last chunk rejected.
     rejected: Option<Misfits>,
+    /// The values that no column of the last chunk took.
+    untaken: Option<Untaken>,
 }
 
 impl Sealer {
@@ -127,6 +130,7 @@ impl Sealer {
             questions_first: false,
             end: None,
             rejected: None,
+            untaken: None,
         })
     }
 
@@ -157,6 +161,11 @@ impl Sealer {
     /// Returns the records that the last sealed chunk rejected. They are in its `_rejected.parquet`.
     pub fn rejected(&self) -> Option<&Misfits> {
         self.rejected.as_ref()
+    }
+
+    /// Returns the values that no column of the last sealed chunk took, if there were any. Only the log has them.
+    pub fn untaken(&self) -> Option<&Untaken> {
+        self.untaken.as_ref()
     }
 
     /// Returns the unsealed records that name no block. If no record names one, nothing is ever sealed.
@@ -396,7 +405,7 @@ impl Sealer {
 
     /// Writes the files, reads them back, and writes the manifest: the commit point.
     fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
-        let Made { mut manifest, last, files, trial, .. } = made;
+        let Made { mut manifest, last, files, trial, untaken, .. } = made;
         let store = self.chain.store().clone();
         reserve_directory(&store, &self.plan, &mut manifest)?;
         for (name, bytes) in files {
@@ -412,6 +421,7 @@ impl Sealer {
         self.scout = None;
         let is_ours = outcome?;
         self.rejected = trial.misfits.filter(|_| is_ours);
+        self.untaken = Some(untaken).filter(|untaken| is_ours && !untaken.is_empty());
         if !is_ours {
             // If the log does not match that chunk, the next step reports it.
             let _reported_later = self.find_resume_point();

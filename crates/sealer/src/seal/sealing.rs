@@ -18,6 +18,7 @@ use crate::files::shaped::{self, Shaped};
 use crate::plan::{Layout, Numbering, Plan};
 use crate::rows::tables::{Filled, Row, Tables};
 use crate::rows::trial::{Times, Trial};
+use crate::rows::untaken::{Taken, Untaken};
 use crate::rows::walk::{Walk, document, document_to_walk, keys, keys_to_walk};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
@@ -41,6 +42,8 @@ pub(crate) struct Made {
     pub(crate) files: Files,
     /// How the plan treated its records.
     pub(crate) trial: Trial,
+    /// The values of its records that it does not have.
+    pub(crate) untaken: Untaken,
     /// The walk after its last record.
     pub(crate) walk: Walk,
 }
@@ -133,7 +136,7 @@ pub(crate) fn make_from(
         let (files, trial) = (with_shape(&mut manifest, rows, &shaped), trial_of(&manifest));
         walk.shape = Some(shaped.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        return Ok(Made { manifest, last: place, files, trial, walk });
+        return Ok(Made { manifest, last: place, files, trial, untaken: Untaken::default(), walk });
     }
     let (sender, receiver) = sync_channel::<Filled>(BATCHES_AHEAD);
     let encode = move || {
@@ -153,12 +156,12 @@ pub(crate) fn make_from(
         drop(sender);
         Ok::<_, Error>((filled, thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))))
     })?;
-    let ((mut manifest, trial), (files, entries)) = (filled?, encoded?);
+    let ((mut manifest, trial, untaken), (files, entries)) = (filled?, encoded?);
     manifest.files = entries;
     assert_has_all_records(&manifest);
     let top_block = base.top.unwrap_or(manifest.first_block);
     set_id_and_path(plan, &mut manifest, top_block)?;
-    Ok(Made { manifest, last: place, files, trial, walk })
+    Ok(Made { manifest, last: place, files, trial, untaken, walk })
 }
 
 /// Fills the tables with all records up to `last`, and hands rows over as soon as there are many. Returns the
@@ -170,26 +173,31 @@ pub(crate) fn fill(
     (base, walk): (&Base<'_>, &mut Walk),
     last: TransId,
     hand_over: &mut dyn FnMut(Filled),
-) -> Result<(Manifest, Trial), Error> {
+) -> Result<(Manifest, Trial, Untaken), Error> {
     if plan.auto_table().is_some() {
         // Every record fits such a table.
         return each_row(plan, log, (base, walk), last, &mut |_| Ok(()))
-            .map(|made| (made.clone(), trial_of(&made)));
+            .map(|made| (made.clone(), trial_of(&made), Untaken::default()));
     }
-    let mut tables = Tables::new(plan, types, &keys(plan));
+    let keys = keys(plan);
+    let mut tables = Tables::new(plan, types, &keys);
+    let (taken, mut untaken) = (Taken::new(plan, &keys), Untaken::default());
     let mut times = Times::default();
     let mut hand_over = |filled: Filled| {
         times.add(&filled);
         hand_over(filled);
     };
     let manifest = each_row(plan, log, (base, walk), last, &mut |row| {
-        tables.push(row);
+        let fitted = tables.push(row);
+        if let (false, Ok(document)) = (fitted.is_empty(), row.document) {
+            taken.count(&mut untaken, row.record.id, document, fitted);
+        }
         tables.take_many(&mut hand_over)
     })?;
     let misfits = tables.misfits.take();
     tables.finish()?.into_iter().for_each(&mut hand_over);
     let trial = Trial { misfits, early: times.early(), ..trial_of(&manifest) };
-    Ok((manifest, trial))
+    Ok((manifest, trial, untaken))
 }
 
 /// Returns the trial of a chunk that has nothing to report.

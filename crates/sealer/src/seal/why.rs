@@ -8,6 +8,7 @@ use rtrans::{Reader, TransId};
 use crate::files::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
 use crate::rows::trial::{Misfits, Trial};
+use crate::rows::untaken::Untaken;
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
 use crate::seal::sealing::{Base, fill};
@@ -100,6 +101,19 @@ const TRIED_MAX: u64 = 10_000;
 /// # Errors
 /// Those of [`why`]; [`Error::Halted`] where sealing would stop.
 pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Trial>, Error> {
+    Ok(trial_with_untaken(plan, log, store, why)?.map(|(trial, _)| trial))
+}
+
+/// Like [`trial`], and also returns the values of these records that no column would take.
+///
+/// # Errors
+/// Those of [`trial`].
+pub fn trial_with_untaken(
+    plan: &Plan,
+    log: &Reader,
+    store: &Store,
+    why: &Why,
+) -> Result<Option<(Trial, Untaken)>, Error> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     let last = match why.state {
@@ -114,5 +128,5 @@ pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Opti
     let (types, base) = (FieldIds::of(&chain)?.types, Base::of(&chain, resume));
     let last = last.min(most);
     fill(plan, types, log, (&base, &mut base.walk_to(plan, log, last)?), last, &mut drop)
-        .map(|(_, trial)| Some(trial))
+        .map(|(_, trial, untaken)| Some((trial, untaken)))
 }

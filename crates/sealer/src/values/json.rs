@@ -22,7 +22,8 @@ pub(crate) enum Json<'a> {
     List(Vec<Json<'a>>),
     /// All entries as they are written. If a key occurs twice, the last one counts.
     Map(Vec<(Cow<'a, str>, Json<'a>)>),
-    /// The values that an object has for these keys. A missing one is null.
+    /// The values that an object has for these keys. A missing one is null. With [`Keys::TheseAndNames`] they
+    /// are followed by the names of its other keys, as texts.
     Fields(&'a [String], Vec<Json<'a>>),
 }
 
@@ -125,7 +126,7 @@ fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
     let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: None };
     let mut document = Json::Null;
     let end = match (scan.next(0)?, keys) {
-        ((b'{', at), Keys::These(keys)) => scan.fields(at, keys, &mut document)?,
+        ((b'{', at), Keys::These(_) | Keys::TheseAndNames(_)) => scan.fields(at, keys, &mut document)?,
         ((first, at), _) => scan.value(first, at, Some(&mut document))?,
     };
     scan.next(end).is_none().then_some(document)
@@ -205,12 +206,16 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads an object, and keeps only the values of these keys.
-    fn fields(&mut self, at: usize, keys: &'a [String], document: &mut Json<'a>) -> Option<usize> {
+    fn fields(&mut self, at: usize, keys: &'a Keys, document: &mut Json<'a>) -> Option<usize> {
+        let (wants_names, keys) = (matches!(keys, Keys::TheseAndNames(_)), keys.named());
         let (mut values, mut next): (Vec<_>, _) = (keys.iter().map(|_| Json::Null).collect(), 0);
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
-            let place = place_of(keys, &key, &mut next).and_then(|place| values.get_mut(place));
-            scan.value(first, at, place)
+            let place = place_of(keys, &key, &mut next);
+            if place.is_none() && wants_names && first != b'n' {
+                values.push(Json::Text(key));
+            }
+            scan.value(first, at, place.and_then(|place| values.get_mut(place)))
         })?;
         *document = Json::Fields(keys, values);
         Some(end)

@@ -21,6 +21,14 @@ impl JsonPath {
         find(document, &self.text).filter(|value| !matches!(value, Json::Null))
     }
 
+    /// Returns whether a document that was read with all keys has this place, be it as null, or a null on the way
+    /// to it.
+    pub(crate) fn is_in(&self, document: &Json<'_>) -> bool {
+        beginnings(&self.text).any(|(part, rest)| {
+            find(document, part).is_some_and(|value| rest.is_empty() || matches!(value, Json::Null))
+        })
+    }
+
     /// Like `find`. `key` is the result of [`Keys::find`] for the keys with which the document was read.
     pub(crate) fn find_at<'a, 'b>(&self, document: &'a Json<'b>, key: Option<usize>) -> Option<&'a Json<'b>> {
         match (document, key) {
@@ -88,6 +96,8 @@ pub(crate) fn place_of(keys: &[String], key: &str, next: &mut usize) -> Option<u
 pub(crate) enum Keys {
     All,
     These(Vec<String>),
+    /// The same, and the names of all others that are not null.
+    TheseAndNames(Vec<String>),
 }
 
 impl Keys {
@@ -102,12 +112,22 @@ impl Keys {
         Keys::These(keys)
     }
 
+    /// Returns keys with which a document also has the names of the keys that are not read.
+    pub(crate) fn with_names(self) -> Keys {
+        if let Keys::These(keys) = self { Keys::TheseAndNames(keys) } else { self }
+    }
+
+    /// Returns the keys that are read, unless all are.
+    pub(crate) fn named(&self) -> &[String] {
+        match self {
+            Keys::All => &[],
+            Keys::These(keys) | Keys::TheseAndNames(keys) => keys,
+        }
+    }
+
     /// Returns the index of the key at this place; `None` if the value may be nested.
     pub(crate) fn find(&self, place: &JsonPath) -> Option<usize> {
-        match self {
-            Keys::These(keys) if !place.text.contains('.') => place_of(keys, &place.text, &mut 0),
-            _ => None,
-        }
+        place_of(self.named(), &place.text, &mut 0).filter(|_| !place.text.contains('.'))
     }
 }
 

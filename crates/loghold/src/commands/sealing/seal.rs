@@ -7,7 +7,7 @@ use std::path::Path;
 use chunk_store::{Role, register};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
-use sealer::{Error, Manifest, Misfits, Plan, Retain, Sealer, Source, Step};
+use sealer::{Error, Manifest, Misfits, Plan, Retain, Sealer, Source, Step, Untaken};
 
 use super::example::example;
 use super::{CHUNK_HEADINGS, ChunkReport, read_plan, unconfirmed, why};
@@ -81,6 +81,13 @@ pub(crate) fn say_misfits(notes: &Notes, misfits: Option<&Misfits>, what: &str) 
     }
 }
 
+/// Reports the values of a new chunk's records that it does not have.
+pub(crate) fn say_untaken(notes: &Notes, untaken: &Untaken) {
+    notes.say(&format!(
+        "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
+    ));
+}
+
 const REJECTED: &str = "fitted no table and went to _rejected.parquet";
 pub(crate) const UNPLACED: &str = "cannot be placed";
 pub(crate) const OVERTAKEN: &str = "another sealer was first; continuing after it";
@@ -100,7 +107,12 @@ pub(crate) fn tell_sealed(
 /// Reports what a sealer has done.
 fn tell(sealer: &Sealer, step: &Step, out: &mut Stream, notes: &Notes) -> Outcome<()> {
     match step {
-        Step::Sealed(chunk) => tell_sealed(chunk, sealer.rejected(), out, notes)?,
+        Step::Sealed(chunk) => {
+            tell_sealed(chunk, sealer.rejected(), out, notes)?;
+            if let Some(untaken) = sealer.untaken() {
+                say_untaken(notes, untaken);
+            }
+        }
         Step::Overtaken => notes.say(OVERTAKEN),
         Step::Waiting { .. } => {}
     }

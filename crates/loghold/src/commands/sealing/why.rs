@@ -60,9 +60,9 @@ pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<Why
         let Misfits { records, first, reason, .. } = misfits;
         reasons.push(format!("{records} records cannot be placed, the first is {first}: {reason}"));
     }
-    let trial = match why.state {
-        SealState::Halted(_) => None,
-        _ => sealer::trial(plan, log, store, &why)?,
+    let (trial, untaken) = match why.state {
+        SealState::Halted(_) => (None, None),
+        _ => sealer::trial_with_untaken(plan, log, store, &why)?.unzip(),
     };
     let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
     let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());
@@ -74,6 +74,7 @@ pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<Why
     } else {
         reasons.extend(trial.as_ref().and_then(Trial::doubt));
     }
+    reasons.extend(untaken.filter(|untaken| !untaken.is_empty()).map(|untaken| untaken.to_string()));
     Ok(WhyReport {
         state,
         sealed_block: why.sealed.as_ref().map(|chunk| chunk.last_block),

@@ -1,0 +1,69 @@
+//! `Proposal`: the plan to begin with. Its one table shapes itself, so nothing is guessed from a sample.
+
+use std::ops::RangeInclusive;
+
+use rtrans::Record;
+
+use crate::values::json::Json;
+
+/// This many records are enough to show the effect of a plan.
+const SHOWN: usize = 4;
+
+const HEAD: &str = r#"# Each record becomes one row. `loghold seal --help` has the other keys.
+dataset = "example"
+"#;
+
+const REST: &str = r#"
+[cut]                                   # what ends a chunk
+records = 10000
+age = "1m"                              # `loghold seal --end` does not wait for that
+
+[[table]]
+file = "records.parquet"
+columns = "auto"                        # each key becomes a column; what fits none stays in _rest
+# pins = { price = "decimal(18,2)" }    # chooses the type of a column, also later
+"#;
+
+const NO_JSON: &str = r#"
+# The log begins with records that are no JSON. Their bytes go to the column _raw.
+# To get columns from CSV, append the file to a log of its own in this way:
+# duckdb -c "COPY (FROM 'x.csv') TO '/dev/stdout' (FORMAT json)" | loghold log append --create
+"#;
+
+/// A plan that makes one row of each record of any log. `loghold seal --example` prints it.
+///
+/// ```
+/// let text = sealer::Proposal::of(&[]).to_toml("file:///srv/sealed");
+/// assert!(sealer::Plan::parse(&text)?.auto_table().is_some());
+/// # Ok::<(), sealer::Error>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    first_blocks: RangeInclusive<u64>,
+    /// A comment for the end of the plan.
+    advice: &'static str,
+}
+
+impl Proposal {
+    /// Proposes a plan for a log that begins with these records. They only decide on its comments.
+    pub fn of(records: &[Record]) -> Proposal {
+        let shown = records.get(..SHOWN).unwrap_or(records);
+        let block = |record: Option<&Record>| record.map_or(0, |record| record.id.get().saturating_sub(1));
+        let is_json = |record: &Record| Json::parse_leniently(&record.bytes).is_some();
+        let advice = if shown.is_empty() || shown.iter().any(is_json) { "" } else { NO_JSON };
+        Proposal { first_blocks: block(shown.first())..=block(shown.last()), advice }
+    }
+
+    /// Returns the first blocks that the plan makes of the records, to show some rows.
+    pub fn first_blocks(&self) -> RangeInclusive<u64> {
+        self.first_blocks.clone()
+    }
+
+    /// Returns the text of the plan.
+    pub fn to_toml(&self, store: &str) -> String {
+        // TOML has the escapes of JSON, and needs one more.
+        let quoted = serde_json::Value::from(store).to_string().replace('\u{7f}', "\\u007f");
+        let store = format!("store = {quoted}");
+        format!("{HEAD}{store:<39} # or s3://bucket/prefix, gs://, az://\n{REST}{}", self.advice)
+    }
+}

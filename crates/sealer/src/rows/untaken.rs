@@ -1,0 +1,249 @@
+//! `Untaken`: the values of records that no column of a plan takes, and that are therefore in no chunk.
+
+use std::fmt::{self, Write};
+
+use quantity::counted;
+use rtrans::TransId;
+
+use crate::plan::{Numbering, Plan};
+use crate::values::json::Json;
+use crate::values::json_path::{JsonPath, Keys, place_of};
+
+/// More keys would not help to correct a plan, and records may have any number of them.
+const KEYS_MAX: usize = 20;
+/// A longer key is data, and nobody would make a column for it.
+const KEY_BYTES_MAX: usize = 200;
+
+/// The values that no column took. Records that a raw table or `_rejected.parquet` keeps do not count, and neither
+/// does null. `loghold seal` prints it as a sentence.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Untaken {
+    keys: Vec<String>,
+    /// One for each key.
+    counts: Vec<UntakenCount>,
+    others: Option<UntakenCount>,
+}
+
+/// The records in which a key had a value that no column took.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UntakenCount {
+    /// The number of records.
+    pub records: u64,
+    /// The first of them.
+    pub first: TransId,
+    /// The last of them, so that a record counts once.
+    last: TransId,
+}
+
+impl Untaken {
+    /// Returns the first 20 keys in the order in which they appeared, written as a column's `from` would name them.
+    /// The empty key stands for a record that is a single value.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, UntakenCount)> {
+        self.keys.iter().map(String::as_str).zip(self.counts.iter().copied())
+    }
+
+    /// Returns the records with further keys, or with very long ones.
+    pub fn others(&self) -> Option<UntakenCount> {
+        self.others
+    }
+
+    /// Returns true if every value was taken.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.others.is_none()
+    }
+
+    /// Counts a key of a record. The search for it begins at `next`.
+    fn count(&mut self, key: &str, id: TransId, next: &mut usize) {
+        let once = UntakenCount { records: 1, first: id, last: id };
+        let count = match place_of(&self.keys, key, next) {
+            Some(place) => self.counts.get_mut(place),
+            None if self.keys.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX => {
+                self.keys.push(key.to_owned());
+                Some(self.counts.push_mut(once))
+            }
+            None => Some(self.others.get_or_insert(once)),
+        };
+        if let Some(count) = count.filter(|count| count.last != id) {
+            (count.records, count.last) = (count.records + 1, id);
+        }
+    }
+}
+
+impl fmt::Display for Untaken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name =
+            |key: &str| if key.is_empty() { "the value itself".to_owned() } else { format!("{key:?}") };
+        let others = self.others.map(|count| ("other keys".to_owned(), count));
+        let all: Vec<_> = self.keys().map(|(key, count)| (name(key), count)).chain(others).collect();
+        f.write_str("no column takes")?;
+        for (place, alike) in all.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
+            let Some((_, UntakenCount { records, first, .. })) = alike.first() else { continue };
+            let names = alike.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+            let (comma, records) = (if place == 0 { "" } else { "," }, counted(*records, "record"));
+            write!(f, "{comma} {names} (in {records}, first in record {first})")?;
+        }
+        Ok(())
+    }
+}
+
+/// Some tables of a plan, by their places in it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TableSet(u64);
+
+impl TableSet {
+    const ALL: TableSet = TableSet(u64::MAX);
+
+    /// A parsed plan has fewer tables than this set has bits. Further ones share the last bit.
+    pub(crate) fn with(self, table: usize) -> TableSet {
+        TableSet(self.0 | 1 << table.min(63))
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    fn meets(self, other: TableSet) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+/// A place in a record that a plan names, or that leads to such places.
+#[derive(Debug, Default)]
+struct Place {
+    /// The tables that take the whole value.
+    whole: TableSet,
+    /// The tables that take a part of it.
+    part: TableSet,
+    keys: Vec<String>,
+    /// One for each key.
+    below: Vec<Place>,
+}
+
+/// The places whose values the tables of a plan keep.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    root: Place,
+    /// For each key with which documents are read, the tables that take its whole value. This saves a search for
+    /// nearly every value.
+    whole: Vec<TableSet>,
+}
+
+/// One record while its values are counted.
+struct Search<'a> {
+    untaken: &'a mut Untaken,
+    id: TransId,
+    tables: TableSet,
+    /// The keys above the present value, each with its dot.
+    above: String,
+    next: usize,
+}
+
+impl Taken {
+    /// The documents must be read with these keys.
+    pub(crate) fn new(plan: &Plan, keys: &Keys) -> Taken {
+        let mut root = Place::default();
+        if let Numbering::Fields(fields) = &plan.numbering {
+            // Each table has it as `block_number`.
+            for field in fields {
+                root.add(field, TableSet::ALL);
+            }
+        }
+        for (number, table) in plan.tables.iter().enumerate() {
+            table.kept_places().for_each(|place| root.add(place, TableSet::default().with(number)));
+        }
+        let whole = |key: &String| root.find(key, &mut 0).map(|place| place.whole).unwrap_or_default();
+        Taken { whole: keys.named().iter().map(whole).collect(), root }
+    }
+
+    /// Counts the values of a record that these tables, which have its rows, do not take.
+    pub(crate) fn count(&self, untaken: &mut Untaken, id: TransId, document: &Json<'_>, tables: TableSet) {
+        let mut search = Search { untaken, id, tables, above: String::new(), next: 0 };
+        let Json::Fields(keys, values) = document else {
+            if !search.enter(&self.root, document) {
+                search.note("");
+            }
+            return;
+        };
+        for ((key, value), whole) in keys.iter().zip(values).zip(&self.whole) {
+            if !whole.meets(tables) {
+                search.visit(&self.root, key, value, &mut 0);
+            }
+        }
+        values.iter().skip(keys.len()).filter_map(Json::text).for_each(|key| search.note(key));
+    }
+}
+
+impl Place {
+    fn add(&mut self, path: &JsonPath, tables: TableSet) {
+        let mut place = self;
+        for key in path.as_str().split('.') {
+            place.part.0 |= tables.0;
+            let at = place_of(&place.keys, key, &mut 0).unwrap_or_else(|| {
+                place.keys.push(key.to_owned());
+                place.below.push(Place::default());
+                place.below.len() - 1
+            });
+            let Some(below) = place.below.get_mut(at) else { return };
+            place = below;
+        }
+        place.whole.0 |= tables.0;
+    }
+
+    /// Returns the place of a record's key. A key with dots leads down several levels, as a path does.
+    fn find(&self, key: &str, next: &mut usize) -> Option<&Place> {
+        if let Some(at) = place_of(&self.keys, key, next) {
+            return self.below.get(at);
+        }
+        let (first, rest) = key.split_once('.')?;
+        self.below.get(place_of(&self.keys, first, &mut 0)?)?.find(rest, &mut 0)
+    }
+}
+
+impl Search<'_> {
+    /// Visits the values in an object or a list. Returns false for any other value.
+    fn enter(&mut self, place: &Place, value: &Json<'_>) -> bool {
+        let next = &mut 0;
+        match value {
+            Json::Map(entries) => entries.iter().for_each(|(key, value)| self.visit(place, key, value, next)),
+            Json::List(items) => {
+                let mut key = String::new();
+                for (index, item) in items.iter().enumerate() {
+                    key.clear();
+                    let _never_fails = write!(key, "{index}");
+                    self.visit(place, &key, item, next);
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn visit(&mut self, above: &Place, key: &str, value: &Json<'_>, next: &mut usize) {
+        if matches!(value, Json::Null) {
+            return;
+        }
+        match above.find(key, next) {
+            Some(place) if place.whole.meets(self.tables) => {}
+            Some(place) if place.part.meets(self.tables) => {
+                let length = self.above.len();
+                self.above.extend([key, "."]);
+                let has_parts = self.enter(place, value);
+                self.above.truncate(length);
+                if !has_parts {
+                    self.note(key);
+                }
+            }
+            _ => self.note(key),
+        }
+    }
+
+    fn note(&mut self, key: &str) {
+        if self.above.is_empty() {
+            return self.untaken.count(key, self.id, &mut self.next);
+        }
+        let length = self.above.len();
+        self.above.push_str(key);
+        self.untaken.count(&self.above, self.id, &mut self.next);
+        self.above.truncate(length);
+    }
+}
