@@ -12,33 +12,61 @@ CREATE OR REPLACE MACRO loghold_hidden() AS TABLE
   SELECT parse_filename(file) AS chunk, regexp_replace(file, '[^/]*/[^/]*$', 'dataset_id=') AS data_dir
   FROM glob(@HIDDEN@);
 
+-- The value that a directory of a chunk's file names.
+CREATE OR REPLACE MACRO loghold_part(path, part) AS
+  regexp_extract(path, '.*/' || part || '=([^/]*)/', 1);
+
 -- The rows of all chunks that have a block from `from_block` to before `before_block`: whole chunks, and only their files
--- are opened. Compare the table's own block number as well to cut the rows. `table_name` may be a pattern, as '*' where each
--- chunk names its file anew. A chunk that is removed meanwhile ends the query with an error; `loghold with` keeps that from
--- happening. A column that some chunks lack is null there; where all chunks have the same columns, `by_name := false` saves a
--- look into each of them, about 0.2 ms a chunk. What is hidden is listed before the chunks and after them, in the order of the
--- tables below: so nothing is counted twice, or not at all, that is replaced in between.
+-- are opened. Compare the table's own block number as well to cut the rows; with `columns = "auto"` it is `_record - 1`.
+-- `table_name` may be a pattern, as '*' where each chunk names its file anew. A chunk that is removed meanwhile ends the query
+-- with an error; `loghold with` keeps that from happening. A column that some chunks lack is null there, and one that was widened
+-- is a double in all. Where all chunks have the same columns and types, `by_name := false` saves a look into each of them,
+-- about 0.2 ms a chunk; with `columns = "auto"` it would round fractions. What is hidden is listed before the chunks and after
+-- them, in the order of the tables below: so nothing is counted twice, or not at all, that is replaced in between.
+--
+-- A table that shapes itself may have columns of any name, and partitions would hide one that is called `chunk`: it keeps its
+-- name here, and the directory's value is `chunk_1`. Only without `by_name` are the directories read as partitions, because
+-- DuckDB 1.5 needs them to leave a file unopened. The twins of whole numbers are left out, except for those inside of structs.
 CREATE OR REPLACE MACRO loghold_chunks(
     dataset, table_name, from_block := 0, before_block := 18446744073709551615, by_name := true) AS TABLE
-  SELECT rows.* FROM
-    loghold_hidden() AS before
+  SELECT
+    COLUMNS(lambda c: NOT regexp_full_match(c,
+      'loghold (file|chunk [12]|dir [12])|_twin_[0-9]+' || if(by_name, '', '|chunk|dataset_id|first_block|last_block'))),
+    loghold_part("loghold file", 'chunk') AS chunk,
+    loghold_part("loghold file", 'dataset_id') AS dataset_id,
+    loghold_part("loghold file", 'first_block')::UBIGINT AS first_block,
+    loghold_part("loghold file", 'last_block')::UBIGINT AS last_block
+  FROM
+    loghold_hidden() AS before("loghold chunk 1", "loghold dir 1")
     RIGHT JOIN read_parquet(
       @GLOBS@,
       union_by_name = by_name,
-      hive_partitioning = true,
-      hive_types = {dataset_id: 'VARCHAR', first_block: 'UBIGINT', last_block: 'UBIGINT', chunk: 'VARCHAR'}) AS rows
-    ON before.chunk = rows.chunk AND starts_with(rows.filename, before.data_dir)
-    LEFT JOIN loghold_hidden() AS after
-    ON after.chunk = rows.chunk AND starts_with(rows.filename, after.data_dir)
-  WHERE first_block < before_block AND last_block >= from_block
-    AND CASE WHEN (before.chunk IS NULL) = (after.chunk IS NULL) THEN before.chunk IS NULL
+      filename = 'loghold file',
+      hive_partitioning = NOT by_name,
+      hive_types_autocast = false)
+    ON "loghold chunk 1" = loghold_part("loghold file", 'chunk') AND starts_with("loghold file", "loghold dir 1")
+    LEFT JOIN loghold_hidden() AS after("loghold chunk 2", "loghold dir 2")
+    ON "loghold chunk 2" = loghold_part("loghold file", 'chunk') AND starts_with("loghold file", "loghold dir 2")
+  -- DuckDB 1.5 skips the rows of a file only if the range is one condition. It tests each row, so it is spared where it can be.
+  WHERE (NOT by_name OR (from_block = 0 AND before_block = 18446744073709551615) OR if(
+      TRY_CAST(loghold_part("loghold file", 'first_block') AS UBIGINT) < before_block,
+      TRY_CAST(loghold_part("loghold file", 'last_block') AS UBIGINT) >= from_block, false))
+    AND (by_name OR COLUMNS(lambda c: c = if(by_name, 'loghold file', 'first_block'))::UBIGINT < before_block)
+    AND (by_name OR COLUMNS(lambda c: c = if(by_name, 'loghold file', 'last_block'))::UBIGINT >= from_block)
+    AND CASE WHEN ("loghold chunk 1" IS NULL) = ("loghold chunk 2" IS NULL) THEN "loghold chunk 1" IS NULL
       ELSE error('chunks were replaced or removed while the query listed them: run it again') END;
 
 -- The rows of the files that a lease holds, once the variable `loghold_files` is their list: what is printed inside of
 -- `loghold with` sets it.
 CREATE OR REPLACE MACRO loghold_leased(table_name) AS TABLE
-  SELECT * FROM read_parquet(
+  SELECT
+    COLUMNS(lambda c: NOT regexp_full_match(c, 'loghold file|_twin_[0-9]+')),
+    loghold_part("loghold file", 'chunk') AS chunk,
+    loghold_part("loghold file", 'dataset_id') AS dataset_id,
+    loghold_part("loghold file", 'first_block')::UBIGINT AS first_block,
+    loghold_part("loghold file", 'last_block')::UBIGINT AS last_block
+  FROM read_parquet(
     list_filter(getvariable('loghold_files'), lambda file: file LIKE '%/' || table_name || '.parquet'),
     union_by_name = true,
-    hive_partitioning = true,
-    hive_types = {dataset_id: 'VARCHAR', first_block: 'UBIGINT', last_block: 'UBIGINT', chunk: 'VARCHAR'});
+    filename = 'loghold file',
+    hive_partitioning = false);
