@@ -141,6 +141,14 @@ assert sql("SELECT toInt32(sum(n)) FROM icebergLocal('{stream.store}/iceberg/t/'
     run(stream, CLICKHOUSE, program)
 
 
+def test_a_sealer_in_the_daemon_names_the_values_that_no_column_takes(stream: Streaming) -> None:
+    stream.write_plan(records=2)
+    stream.seal_here()
+    stream.serve()
+    stream.post({"n": 1}, {"n": 2, "coupon": "A"})
+    until(lambda: 'no column takes "coupon" (in 1 record, first in record 2)' in stream.said(), "the key is named")
+
+
 def test_a_late_record_costs_one_row_and_a_damaged_store_only_its_own_tables(stream: Streaming) -> None:
     other = Streaming(stream.hold.binary, stream.place / "other")
     other.write_plan(dataset="other", records=5)

@@ -16,7 +16,9 @@ use streams::{
 use url::Url;
 
 use crate::commands::sealing::read_plan;
-use crate::commands::sealing::seal::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, tell_sealed};
+use crate::commands::sealing::seal::{
+    OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed,
+};
 use crate::config::{Job, Sealer};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
@@ -229,6 +231,7 @@ impl PlanSource for PlanFile {
             Event::Sealed(chunk, rejected) => {
                 drop(tell_sealed(chunk, rejected, &mut locked(&self.out), notes));
             }
+            Event::Untaken(untaken) => say_untaken(notes, untaken),
             Event::Overtaken => notes.say(OVERTAKEN),
             Event::Unplaced(misfits) => say_misfits(notes, Some(misfits), UNPLACED),
             Event::Retrying(error) => notes.say(&format!("{error}; trying again")),

@@ -70,7 +70,7 @@ impl PlanSource for OwnPlan {
             Event::Retrying(error) | Event::Failed(error, _) => {
                 tracing::warn!(stream, %error, "sealing has failed, and is tried again");
             }
-            Event::Began(_) | Event::Overtaken | Event::Unplaced(_) => {}
+            Event::Began(_) | Event::Overtaken | Event::Unplaced(_) | Event::Untaken(_) => {}
         }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, Halt, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store};
+use sealer::{Dataset, Halt, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store, Untaken};
 
 use crate::condition::Condition;
 use crate::error::Error;
@@ -61,6 +61,8 @@ pub enum Event<'a> {
     Began(&'a Plan),
     /// It has sealed a chunk, and rejected some of its records.
     Sealed(&'a Manifest, Option<&'a Misfits>),
+    /// No column of the chunk that it has just sealed took these values.
+    Untaken(&'a Untaken),
     /// Another sealer has published a chunk first.
     Overtaken,
     /// Unsealed records name no block.

@@ -97,7 +97,12 @@ impl Output {
         }
         let source = self.settings().source;
         match &step {
-            Some(Step::Sealed(chunk)) => source.report(Event::Sealed(chunk, started.sealer.rejected())),
+            Some(Step::Sealed(chunk)) => {
+                source.report(Event::Sealed(chunk, started.sealer.rejected()));
+                if let Some(untaken) = started.sealer.untaken() {
+                    source.report(Event::Untaken(untaken));
+                }
+            }
             Some(Step::Overtaken) => source.report(Event::Overtaken),
             _ => {
                 let misfits = started.sealer.unplaced();

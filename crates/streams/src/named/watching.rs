@@ -1,0 +1,83 @@
+//! The two tasks that watch over all named streams: one looks at their disk, and the other at their store.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use host::locked;
+use tokio::time::sleep;
+
+use crate::error::{Error, blocking};
+use crate::named::claim::successor;
+use crate::named::{NamedStreams, Shared, TAKE_OVER};
+
+/// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
+const ROOM_EVERY: Duration = Duration::from_millis(500);
+const CLAIM_EVERY: Duration = Duration::from_secs(10);
+
+pub(super) async fn watch_room(own: &Weak<Shared>) {
+    while let Some(own) = own.upgrade().map(NamedStreams) {
+        let look = move || {
+            own.look_at_room();
+            Ok(())
+        };
+        drop(blocking(look).await);
+        sleep(ROOM_EVERY).await;
+    }
+}
+
+/// Notices a take-over and tables without a stream, and finishes the removals that were interrupted.
+pub(super) async fn watch_store(own: &Weak<Shared>, claim: u64) {
+    let mut is_compared = false;
+    while let Some(own) = own.upgrade().map(NamedStreams) {
+        let site = own.0.site.clone();
+        match blocking(move || successor(&site.store, &site.namespace, claim)).await {
+            Ok(Some(taken)) => {
+                tracing::warn!("{taken}: this one takes no more records, and seals none");
+                let mut state = locked(&own.0.state);
+                state.lost_to = Some(taken);
+                state.members.values_mut().for_each(|(_, task)| *task = None);
+                return;
+            }
+            Ok(None) => {
+                is_compared = is_compared || find_tables_without_stream(&own).await.is_ok();
+                let removed = locked(&own.0.state).removed.clone();
+                for table in removed {
+                    let (own, turn) = (own.clone(), own.turn_for(&table).await);
+                    let _tried_again =
+                        blocking(move || own.finish_removal(&table).map(|()| drop(turn))).await;
+                }
+            }
+            // The sealers report a store that fails.
+            Err(_) => {}
+        }
+        drop(own);
+        sleep(CLAIM_EVERY).await;
+    }
+}
+
+/// After a restored backup, the store may have tables that the directory has never heard of.
+async fn find_tables_without_stream(own: &NamedStreams) -> Result<(), Error> {
+    let site = own.0.site.clone();
+    for table in blocking(move || Ok(site.store.place().folders(&site.namespace)?)).await? {
+        if locked(&own.0.state).knows(&table) {
+            continue;
+        }
+        // Its stream may have been removed since the list, or be made right now.
+        let (own, turn) = (own.clone(), own.turn_for(&table).await);
+        let check = move || {
+            let site = &own.0.site;
+            let is_known = locked(&own.0.state).knows(&table);
+            if !is_known && site.store_of(&site.namespace, &table).manifest(1)?.is_some() {
+                let why = format!(
+                    "the store has its table, and {} has no log of it{TAKE_OVER}",
+                    site.dir.display()
+                );
+                locked(&own.0.state).unreadable.insert(table, why);
+            }
+            drop(turn);
+            Ok(())
+        };
+        blocking(check).await?;
+    }
+    Ok(())
+}
