@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import resource
 import shutil
 import threading
@@ -43,6 +44,12 @@ def sealed(daemon: Daemon) -> None:
 
 def troubles(daemon: Daemon) -> list[str]:
     return [trouble["code"] for trouble in daemon.ask("/v1/status")["troubles"]]
+
+
+def mapped_bytes(process: int, below: pathlib.Path) -> int:
+    """Returns how much of these files counts as memory of a process. The program's own file is large in tests."""
+    maps = re.findall(r"^[0-9a-f]+-[0-9a-f]+ ([^\n]*)\n.*?^Rss: +(\d+)", pathlib.Path(f"/proc/{process}/smaps").read_text(), re.M | re.S)
+    return sum(int(size) << 10 for name, size in maps if str(below) in name)
 
 
 @contextlib.contextmanager
@@ -108,11 +115,18 @@ def test_a_removed_stream_leaves_no_file_and_its_name_begins_anew(idle: Daemon) 
     for stream in ("orders", "other"):
         send(idle, stream, 1)
     sealed(idle)
-    assert column(idle, "default.orders", "n") == [1]
+    send(idle, "orders", 2)
+    sealed(idle)
+    follow = ("--data-dir", idle.place / "copy", "apply", "--from", idle.ask("/v1/streams/orders")["store"])
+    idle.run(*follow)
+    assert column(idle, "default.orders", "n") == [1, 2]
     idle.ask("/v1/streams/orders", method="DELETE")
     assert not list((idle.place / "data").rglob("orders")) and catalog(idle).list_tables("default") == [("default", "other")]
     idle.post("orders", b'{"n":"text"}')
     assert column(idle, "default.orders", "n") == ["text"]
+    sealed(idle)
+    idle.run(*follow)
+    assert len(json.loads(idle.run("--data-dir", idle.place / "copy", "chunk", "ls", "--json").stdout)) == 1, "a hold forgets it too"
     # This is what a crash leaves right after the commit point of a removal.
     idle.kill()
     (idle.place / "data/streams/other").rename(idle.place / "data/removed/other")
@@ -140,6 +154,7 @@ def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_
             other.serve(*addresses)
             send(other, "orders", 8)
             send(other, "new", 9)
+            assert "does not answer" in other.ask("/v1/streams/new")["notes"][0]
         assert [column(other, table, "n") for table in ("edge.orders", "edge.new")] == [[7, 8], [9]]
 
 
@@ -150,15 +165,44 @@ def test_a_new_machine_takes_the_streams_over_and_the_old_one_gives_them_up(idle
         send(idle, "Web.Orders", 1, 2)
         sealed(idle)
         new.serve(*STORE, *addresses, "--take-over", "--seal-after", "100ms")
+        # The old daemon has not heard of it yet, but it neither seals nor removes anything.
+        idle.open("/v1/streams/Web.Orders/records", "POST", b'{"n":99}').read()
+        idle.ask("/v1/streams/Web.Orders", 409, "DELETE")
         new.post("Web.Orders", b'{"n":2.5,"zip":10115}')
         sealed(new)
         assert [column(new, "default.web_orders", name) for name in ("_record", "n", "zip")] == [[1, 2, 3], [1, 2, 2.5], [None, None, "10115"]]
         assert troubles(new) == []
         until(lambda: troubles(idle) == ["namespace_lost"], "the old daemon notices it")
+        assert idle.open("/readyz").status == 503
         assert str(new.place / "data") in send(idle, "Web.Orders", 3, status=503)["detail"]
         assert column(idle, "default.web_orders", "n") == [1, 2, 2.5]
         idle.kill()
         assert "belongs to" in idle.run("serve", idle.place / "data", code=8).stderr
+        # A removal that it had begun must not take the records of the other daemon when it comes back.
+        (idle.place / "data/streams/web_orders").rename(idle.place / "data/removed/web_orders")
+        idle.serve("--take-over")
+        assert column(idle, "default.web_orders", "n") == [1, 2, 2.5]
+
+
+def test_of_two_copies_of_a_directory_only_one_is_served(idle: Daemon) -> None:
+    idle.serve("--store", idle.place / "store")
+    idle.kill()
+    shutil.copytree(idle.place / "data", idle.place / "copy", ignore=shutil.ignore_patterns("hold"))
+    idle.serve()
+    until(lambda: len(list((idle.place / "store/_claims/default").glob("*.json"))) == 2, "the start is claimed")
+    assert str(idle.place / "data") in idle.run("serve", idle.place / "copy", "--s3", 0, "--http", 0, code=8).stderr
+
+
+def test_a_directory_that_goes_away_takes_no_records_and_the_status_says_so(daemon: Daemon) -> None:
+    send(daemon, "orders", 1)
+    (daemon.place / "data/streams/orders/log").rename(daemon.place / "log")
+    send(daemon, "orders", 2, status=503)
+    until(lambda: troubles(daemon), "the log is missed")
+    for words in ([], ["--data-dir", daemon.place / "data"]):
+        assert "orders" in daemon.run("status", "--check", *words, code=1).stdout
+    (daemon.place / "data").rename(daemon.place / "gone")
+    send(daemon, "new", 1, status=503)
+    assert not (daemon.place / "data").exists()
 
 
 def test_a_restored_directory_says_what_it_lacks_and_keeps_the_records_of_both(idle: Daemon) -> None:
@@ -166,9 +210,7 @@ def test_a_restored_directory_says_what_it_lacks_and_keeps_the_records_of_both(i
     idle.serve(*store)
     send(idle, "orders", 1)
     sealed(idle)
-    idle.kill()
     shutil.copytree(idle.place / "data", idle.place / "backup", ignore=shutil.ignore_patterns("hold"))
-    idle.serve(*store)
     send(idle, "orders", 2)
     send(idle, "later", 7)
     sealed(idle)
@@ -199,7 +241,7 @@ def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) ->
 
     def expect_little(process: int) -> None:
         status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{process}/status").read_text().splitlines())
-        memory = int(status["RssAnon"].split()[0]) << 10
+        memory = (int(status["RssAnon"].split()[0]) << 10) + mapped_bytes(process, idle.place / "data/streams")
         disk = sum(path.stat().st_blocks * 512 for path in (idle.place / "data").rglob("*"))
         print(f"{STREAMS} streams: {memory >> 20} MiB of memory, {disk >> 20} MiB of disk, {len(os.listdir(f'/proc/{process}/fd'))} handles")
         assert memory <= (64 << 20) + (192 << 20) * STREAMS // 1000 and disk <= (1 << 30) * STREAMS // 1000

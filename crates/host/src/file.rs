@@ -328,6 +328,13 @@ impl Map {
         }
     }
 
+    /// Stops counting the pages that were read as memory of this process, until they are read again.
+    pub fn release(&self) {
+        if let Bytes::Mapped(mapped) = &self.bytes {
+            mapped.release();
+        }
+    }
+
     #[cold]
     fn beyond(&self, wanted: usize, offset: u64) -> io::Error {
         let message =

@@ -3,7 +3,7 @@
 use std::io;
 use std::os::fd::AsRawFd;
 
-use memmap2::{Mmap, MmapOptions};
+use memmap2::{Mmap, MmapOptions, UncheckedAdvice};
 
 /// The bytes of a file that are mapped into memory.
 #[derive(Debug)]
@@ -22,6 +22,13 @@ impl Mapped {
         )]
         let map = unsafe { MmapOptions::new().len(len).map(file)? };
         Ok(Mapped(map))
+    }
+
+    /// Takes the pages out of the process's memory. They stay in the page cache, and the next read finds them there.
+    pub(crate) fn release(&self) {
+        // SAFETY: the map is shared and only read, so every page that is mapped again has the file's bytes.
+        #[expect(unsafe_code, reason = "the same call would discard the changes of a private map")]
+        let _stay_mapped = unsafe { self.0.unchecked_advise(UncheckedAdvice::DontNeed) };
     }
 
     /// Copies the bytes that are at `offset` now. Returns `None` after the mapped length.

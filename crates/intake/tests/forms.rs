@@ -366,3 +366,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_first_row_that_could_be_a_title_or_the_header_is_refused() {
+    for given in ["name\nSmith, John\nDoe, Jane\n", "name,,\nAnn,Oslo,NO\nBob,Rome,IT\n"] {
+        let refusal = lines(given.as_bytes(), Format::Csv.into(), LIMIT).unwrap_err();
+        assert!(refusal.to_string().contains("if it is a title"), "{refusal}");
+    }
+}

@@ -18,6 +18,10 @@ use crate::exit::{Failure, Outcome};
 /// The variable that names the data directories.
 pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
+/// The file that marks the directory of `loghold serve DIR`, and the folder of its hold.
+const STREAMS_MARK: &str = "loghold.json";
+pub(crate) const HOLD_DIR: &str = "hold";
+
 /// The settings that commands use.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
@@ -35,12 +39,21 @@ impl Settings {
         arguments: &GlobalArguments,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Settings {
-        let data_dirs = if arguments.data_dir.is_empty() {
+        let data_dirs: Vec<PathBuf> = if arguments.data_dir.is_empty() {
             let listed = variable(DATA_DIR_VARIABLE).unwrap_or_default();
             std::env::split_paths(&listed).filter(|dir| !dir.as_os_str().is_empty()).collect()
         } else {
             arguments.data_dir.clone()
         };
+        // The directory of named streams has its hold in a folder. Taken for a hold itself, it would seem empty and well.
+        let hold_in = |dir: PathBuf| {
+            if dir.join(STREAMS_MARK).is_file() && dir.join(HOLD_DIR).is_dir() {
+                dir.join(HOLD_DIR)
+            } else {
+                dir
+            }
+        };
+        let data_dirs = data_dirs.into_iter().map(hold_in).collect();
         let mut options = Options::new("");
         options.limits.bytes_per_second_max = arguments.limit_rate;
         if let Some(bytes) = arguments.keep_free {

@@ -71,7 +71,8 @@ pub struct Follower<'a> {
     /// removed when the live chunk with that record is here.
     replaced: HashMap<ChunkId, u64>,
     /// Chunks of the dataset that the hold had at the start, and that no manifest names: the store may have been
-    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here.
+    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here, or at once if the
+    /// table shapes itself.
     strangers: HashMap<ChunkId, BlockRange>,
     /// The last record of the manifests that were read.
     sealed: u64,
@@ -364,10 +365,12 @@ impl<'a> Follower<'a> {
     /// Removes the chunks that no manifest names, where they would show blocks a second time.
     fn remove_strangers(&mut self, listener: &mut impl Listener) {
         let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
+        // A stream that was removed and made again has the same name. Its table never has chunks from elsewhere.
+        let is_whole = chain.last().is_some_and(|last| last.version > 1);
         let is_in_the_way = |_: &ChunkId, blocks: &mut BlockRange| {
             let from = |block: u64| chain.live_from(0, block).filter(|live| live.first_block < blocks.end);
             let mut live = std::iter::successors(from(blocks.start), |live| from(live.last_block + 1));
-            live.any(|live| id_of(&live.chunk).is_some_and(|id| hold.get_chunk(id).is_some()))
+            is_whole || live.any(|live| id_of(&live.chunk).is_some_and(|id| hold.get_chunk(id).is_some()))
         };
         for (id, _) in self.strangers.extract_if(is_in_the_way) {
             let what = format!("chunk {} is removed: the store has other chunks for its blocks", hex_id(&id));

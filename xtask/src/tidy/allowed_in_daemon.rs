@@ -172,8 +172,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/streams/src/catalog/namespace.rs",
-        kinds: &[Locks, Clocks, Spawns],
-        reason: "the last description of each table, a task that reads footers, and loads that wait for a store",
+        kinds: &[Locks, Spawns],
+        reason: "the last description of each table, and a task that reads footers",
     },
     Allowed {
         file: "crates/streams/src/catalog/sealed.rs",
@@ -202,8 +202,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/streams/src/output/mod.rs",
-        kinds: &[Locks],
-        reason: "the state of a sealer and of its tables, which a reload replaces",
+        kinds: &[Locks, Clocks],
+        reason: "the state of a sealer and of its tables, which a reload replaces; queries that wait for a store",
     },
     Allowed {
         file: "crates/streams/src/stream.rs",
@@ -254,5 +254,10 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/streams/src/named/watching.rs",
         kinds: &[Clocks],
         reason: "how often the disk and the claim are looked at",
+    },
+    Allowed {
+        file: "crates/streams/src/named/claim.rs",
+        kinds: &[Locks],
+        reason: "one claim is written, whichever thread needs it first",
     },
 ];

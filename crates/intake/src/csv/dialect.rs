@@ -20,6 +20,8 @@ pub(super) struct Dialect {
     pub(super) delimiter: u8,
     /// The number of rows with values above the header.
     pub(super) titles: usize,
+    /// Whether the first row could be the header as well as a title, because no number below tells names from values.
+    pub(super) is_in_doubt: bool,
     header: Vec<String>,
     /// How many of the rows below the header have as many cells as it has, and how many do not.
     fitting: usize,
@@ -42,12 +44,12 @@ impl Dialect {
 
     /// Returns the dialect of a file whose first row is the header.
     pub(super) fn plain(delimiter: u8) -> Dialect {
-        Dialect { delimiter, titles: 0, header: Vec::new(), fitting: 0, unfitting: 0 }
+        Dialect { delimiter, titles: 0, is_in_doubt: false, header: Vec::new(), fitting: 0, unfitting: 0 }
     }
 
     /// Returns whether input of an unknown format is CSV beyond reasonable doubt.
     pub(super) fn is_convincing(&self) -> bool {
-        self.fitting > self.unfitting && self.header.iter().all(|name| is_name(name))
+        !self.is_in_doubt && self.fitting > self.unfitting && self.header.iter().all(|name| is_name(name))
     }
 
     fn with(head: &[u8], delimiter: u8) -> Option<Dialect> {
@@ -63,8 +65,15 @@ impl Dialect {
         let titles = titles + usize::from(has_group_names(all.get(titles..)?));
         let (header, below) = all.get(titles..)?.split_first()?;
         let fitting = below.iter().filter(|row| row.len() == header.len()).count();
-        let dialect =
-            Dialect { delimiter, titles, header: header.clone(), fitting, unfitting: below.len() - fitting };
+        let is_in_doubt = titles > 0 && !below.iter().flatten().any(|cell| Cell::of(cell).is_data());
+        let dialect = Dialect {
+            delimiter,
+            titles,
+            is_in_doubt,
+            header: header.clone(),
+            fitting,
+            unfitting: below.len() - fitting,
+        };
         // Otherwise a file with one column would lose its rows down to the first that has a delimiter.
         let is_header =
             || dialect.fitting > dialect.unfitting && !header.iter().any(|name| Cell::of(name).is_data());

@@ -65,6 +65,13 @@ impl Csv {
     pub(crate) fn open(window: &mut Window<'_>) -> Result<Csv, Error> {
         let named = named_delimiter(window.ahead());
         let dialect = named.map_or_else(|| Dialect::find(window), Dialect::plain);
+        if dialect.is_in_doubt {
+            return Err(Error::Broken(format!(
+                "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
+                 or else name all columns, or put cells that contain {:?} in quotes",
+                char::from(dialect.delimiter)
+            )));
+        }
         let mut rows = Rows::new(dialect.delimiter);
         for _ in 0..dialect.titles + usize::from(named.is_some()) {
             rows.advance(window)?;

@@ -44,6 +44,15 @@ pub(crate) struct ServerArguments {
     pub(crate) token_file: Option<PathBuf>,
 }
 
+impl ServerArguments {
+    /// Returns what a command without these options would use.
+    pub(crate) fn of_environment() -> Option<ServerArguments> {
+        let server =
+            parse_server(&std::env::var("LOGHOLD_HTTP").unwrap_or_else(|_| SERVER.to_owned())).ok()?;
+        Some(ServerArguments { server, token_file: None })
+    }
+}
+
 /// The stream that a command is about.
 #[derive(Debug, Args)]
 pub(crate) struct NamedStream {
@@ -133,6 +142,8 @@ pub(crate) enum StreamCommand {
 #[derive(Debug, Args)]
 pub(crate) struct SqlArguments {
     #[arg(help = "The query [default: the SQL on stdin, or DuckDB's shell on a terminal]")]
+    // A query may begin with a comment.
+    #[arg(allow_hyphen_values = true)]
     pub(crate) query: Option<String>,
     #[command(flatten)]
     pub(crate) server: ServerArguments,

@@ -11,14 +11,13 @@ use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
 use crate::args::serve::{BucketArgument, ServeArguments};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::settings::{DATA_DIR_VARIABLE, Settings};
+use crate::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
 
 /// The name under which engines read the store of the streams.
 pub(super) const BUCKET: &str = "loghold";
 
-/// The folders in DIR for the store and for the hold, unless they are somewhere else.
+/// The folder in DIR for the store, unless that is somewhere else.
 const STORE_DIR: &str = "store";
-const HOLD_DIR: &str = "hold";
 
 const API_PORT: u16 = 9700;
 const NAMESPACE: &str = "default";
@@ -90,8 +89,8 @@ impl Location {
             machine: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         };
         NamedStreams::open(site, rules(arguments), streams).map_err(|error| match Failure::from(error) {
-            claimed if claimed.exit == Exit::Locked && self.store.is_some() => claimed.hint(
-                "give this daemon its own with --namespace NAME; if that machine is lost, add --take-over",
+            claimed if claimed.exit == Exit::Locked && claimed.message.contains("namespace") => claimed.hint(
+                "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
             ),
             failure => failure,
         })

@@ -266,6 +266,8 @@ impl Writer {
         self.active.iter_mut().for_each(|active| active.witness.rest());
         self.pool.rest();
         self.segments.close_unused();
+        // One read can map a whole small file, and a thousand idle logs would take a quarter of a gigabyte.
+        self.segments.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.map.release());
     }
 
     /// Opens the last file again.

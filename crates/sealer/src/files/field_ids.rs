@@ -360,7 +360,7 @@ impl TableColumn {
                     (DataType::Struct(below), _) => ahead.push_back((name + ".", below)),
                     (DataType::List(_), _) | (_, None) => {}
                     (of, Some(id)) => {
-                        columns.push(TableColumn { element: None, id, name, kind: type_name(of) })
+                        columns.push(TableColumn { element: None, id, name, kind: type_name(of) });
                     }
                 }
             }

@@ -41,6 +41,15 @@ fn kind_of_number(number: Number<'_>) -> Kind {
     }
 }
 
+/// Reads `"true"`, `"FALSE"`, `1` and `"0"`.
+fn spelt_bool(value: &Json<'_>) -> Option<bool> {
+    match value.compared()?.to_ascii_lowercase().as_str() {
+        "true" | "1" => Some(true),
+        "false" | "0" => Some(false),
+        _ => None,
+    }
+}
+
 impl Node {
     /// Returns what this column shows for a value, and whether the value can be rebuilt from that. `None` for a
     /// misfit. The value may widen the column, or end its twin.
@@ -52,12 +61,24 @@ impl Node {
                 Some((Cell::Text(text_of(value).into()), self.kind == Kind::Json))
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
-            (Kind::Date | Kind::Time | Kind::LocalTime, _) => Some(self.time_cell(&Time::of(value)?)),
+            (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
+            (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
+                .filter(|time| self.is_pinned || self.shows(time))
+                .map(|time| self.time_cell(&time)),
             (Kind::Long | Kind::Double | Kind::Decimal(..), _) => {
                 let (cell, is_exact) = self.number_cell(Number::of(value)?, record)?;
                 Some((cell, is_exact && !matches!(value, Json::Text(_))))
             }
             (Kind::Bool | Kind::Struct | Kind::List, _) => None,
+        }
+    }
+
+    /// Returns whether a cell would have the day and the time of day that were sent.
+    fn shows(&self, time: &Time<'_>) -> bool {
+        match (self.kind, &time.form) {
+            (Kind::Time, _) | (_, Form::Day) => true,
+            (Kind::LocalTime, Form::Text { zone, .. }) => zone.is_empty(),
+            _ => false,
         }
     }
 
@@ -89,9 +110,12 @@ impl Node {
     /// Counts a value that no cell shows, and notes which type would have taken it.
     pub(super) fn count_misfit(&mut self, value: &Json<'_>, record: u64) {
         let is_numeric = matches!(self.kind, Kind::Long | Kind::Decimal(..));
+        let scale = if let Kind::Decimal(_, scale) = self.kind { scale } else { 0 };
         let mend = match Number::of(value).filter(|_| is_numeric) {
             _ if self.kind.is_nested() => Kind::Json,
-            Some(number) if number.units(DIGITS_MAX, 0).is_some() => Kind::Decimal(DIGITS_MAX, 0),
+            _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
+            _ if matches!(self.kind, Kind::Date | Kind::LocalTime) && Time::of(value).is_some() => Kind::Time,
+            Some(number) if number.units(DIGITS_MAX, scale).is_some() => Kind::Decimal(DIGITS_MAX, scale),
             Some(number) if number.units(DIGITS_MAX, 9).is_some() => Kind::Decimal(DIGITS_MAX, 9),
             _ => Kind::Text,
         };

@@ -29,6 +29,9 @@ const BATCH_CELLS: usize = 1 << 20;
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
 
+/// How much of a key that got no column is kept to be shown.
+const KEY_CHARS_MAX: usize = 100;
+
 /// The rows that were not handed over yet, and the shape after the last of them.
 #[derive(Debug)]
 pub(crate) struct Rows {
@@ -251,6 +254,7 @@ impl Fold<'_> {
             return self.split(field, at, path, value);
         }
         node.tally.refused.add(self.record);
+        node.tally.refused_key.get_or_insert_with(|| path.step.chars().take(KEY_CHARS_MAX).collect());
         Notes { rest: Some(value), exact: None }
     }
 
@@ -289,9 +293,11 @@ impl Fold<'_> {
         };
         slot.places.insert(path.step.to_owned(), parent.fields.len());
         slot.fields.push(Slot::default());
-        parent
-            .fields
-            .push(Node { has_twin, ..Node::new(*self.last_id, (path.step, name), kind, self.record) });
+        parent.fields.push(Node {
+            has_twin,
+            is_pinned: pin.is_some(),
+            ..Node::new(*self.last_id, (path.step, name), kind, self.record)
+        });
         Some(parent.fields.len() - 1)
     }
 }

@@ -183,6 +183,21 @@ fn a_misfit_costs_its_cell_and_is_counted_with_the_pin_that_mends_it() {
 }
 
 #[test]
+fn a_time_that_a_cell_would_cut_or_shift_is_a_misfit_until_a_person_pins_the_column() {
+    let records = [
+        r#"{"d":"2024-01-01","l":"2024-01-01 10:00:00","b":true}"#,
+        r#"{"d":"2024-01-02T23:00:00-05:00","l":"2024-01-01 10:00:00+05","b":"FALSE"}"#,
+    ];
+    let (mut shape, rows) = table(&records);
+    assert_eq!(texts(&rows, "_rest"), [None, Some(records[1])]);
+    for column in shape.columns() {
+        assert!(shape.pin(&Pin::new(&column.path, &column.mend.unwrap().to_string()).unwrap()));
+    }
+    let (shape, rows) = fold(shape, &records.map(str::to_owned), &mut || false);
+    assert_eq!((types(&shape).as_str(), texts(&rows, "_rest")), ("d:time l:time b:bool", vec![None, None]));
+}
+
+#[test]
 fn the_first_key_keeps_a_name() {
     let (shape, _) = table(&[r#"{"e":1,"E":1,"a.b":1,"a b":1,"@type":1,"_rest":1,"_twin_21":1,"%":1}"#]);
     let names: Vec<_> = shape.columns().into_iter().map(|column| column.name).collect();

@@ -121,6 +121,7 @@ fn offset(zone: &str) -> Option<i64> {
         _ => return None,
     };
     let [hours, minutes] = match rest.len() {
+        2 => numbers(rest, [2], 0).map(|[hours]| [hours, 0])?,
         4 => numbers(rest, [4], 0).map(|[both]| [both / 100, both % 100])?,
         5 => numbers(rest, [2, 2], b':')?,
         _ => return None,

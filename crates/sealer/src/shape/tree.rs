@@ -52,6 +52,9 @@ pub(super) struct Node {
     pub(super) since: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) form: Option<Form<'static>>,
+    /// A person has chosen its type, so it also takes values that it can only show in part.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_pinned: bool,
     /// Files also have this long as a double, so that it can be widened without rewriting them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
@@ -75,6 +78,8 @@ pub(super) struct Tally {
     pub(super) conversions: u64,
     /// The values in a struct whose keys got no column.
     pub(super) refused: Count,
+    /// The beginning of the first such key.
+    pub(super) refused_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,12 +158,16 @@ impl Shape {
         }
         if node.kind == pin.kind {
             // Files need not have a twin that is never shown.
-            node.has_twin = false;
-            return false;
+            (node.has_twin, node.is_pinned) = (false, true);
+            return node.tally.misfits.times > 0;
         }
         (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
         let names = (node.key.as_str(), node.name.clone());
-        *node = Node { form: node.form.clone(), ..Node::new(self.last_id, names, pin.kind, node.since) };
+        *node = Node {
+            form: node.form.clone(),
+            is_pinned: true,
+            ..Node::new(self.last_id, names, pin.kind, node.since)
+        };
         true
     }
 
@@ -175,8 +184,20 @@ impl Shape {
 
 impl Node {
     pub(super) fn new(id: u32, (key, name): (&str, String), kind: Kind, since: u64) -> Node {
-        let (form, has_twin, widened_at, tally, fields) = Default::default();
-        Node { id, key: key.to_owned(), name, kind, since, form, has_twin, widened_at, tally, fields }
+        let (form, is_pinned, has_twin, widened_at, tally, fields) = Default::default();
+        Node {
+            id,
+            key: key.to_owned(),
+            name,
+            kind,
+            since,
+            form,
+            is_pinned,
+            has_twin,
+            widened_at,
+            tally,
+            fields,
+        }
     }
 
     /// Returns the column with the values of a list, or of a list of lists. Any other column returns itself.

@@ -1,7 +1,6 @@
 //! `Namespace`: one dataset as engines get it, table by table.
 
 use std::collections::HashMap;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,9 +19,6 @@ const FOOTER_READERS: usize = 8;
 
 /// How many loads of one dataset have a thread at a time. The others wait, and then find the work done.
 const LOADS_MAX: usize = 2;
-
-/// How often a load that waits checks whether it waits for a silent store.
-const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// One dataset in a bucket that engines can read.
 #[derive(Debug)]
@@ -92,13 +88,7 @@ impl Namespace {
             Contents::Sealed(sealed) => return self.load_of(sealed.look(self.stale_max).await?, name).await,
             Contents::Live(output) => output,
         };
-        let mut load = pin!(self.load_of(Dataset::default(), name));
-        loop {
-            match tokio::time::timeout(ASK_EVERY, &mut load).await {
-                Ok(loaded) => return loaded,
-                Err(_) => output.expect_answer()?,
-            }
-        }
+        output.unless_silent(self.load_of(Dataset::default(), name)).await
     }
 
     /// `sealed` has the tables of a dataset whose log is not here.

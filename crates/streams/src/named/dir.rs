@@ -1,7 +1,6 @@
 //! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/streams.md` has its layout.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -27,8 +26,8 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     pub(crate) version: u32,
-    /// A random number that no other directory has.
-    pub(crate) owner: String,
+    /// The random number of a claim, from before it is written until it is known to be.
+    pub(crate) claiming: Option<String>,
     /// Set once the namespace is claimed. From then on neither it nor the store can change.
     pub claim: Option<Claimed>,
 }
@@ -90,12 +89,15 @@ impl StreamsDir {
         })?;
         let own = StreamsDir { disk, _lock: lock };
         [STREAMS, REMOVED].into_iter().try_for_each(|name| own.disk.create_dir_all(Path::new(name)))?;
-        if let Some(identity) = Identity::of(dir)? {
-            return Ok((own, identity));
-        }
-        let owner = [0, 1].map(|part| format!("{:016x}", RandomState::new().hash_one(part))).concat();
-        let identity = Identity { version: VERSION, owner, claim: None };
-        own.save_identity(&identity).map(|()| (own, identity))
+        Ok((own, Identity::of(dir)?.unwrap_or(Identity { version: VERSION, claiming: None, claim: None })))
+    }
+
+    /// Fails if the directory was moved, or its disk is not mounted any more. Logs are opened by their paths.
+    pub(crate) fn expect_in_place(&self) -> Result<(), Error> {
+        let gone = || {
+            Error::Disk(format!("{} is not the directory any more that was opened", self.root().display()))
+        };
+        self.disk.is_in_place().unwrap_or(false).then_some(()).ok_or_else(gone)
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -122,9 +124,15 @@ impl StreamsDir {
     /// Makes a stream. Its description is the commit point: a folder without one is left from a crash, and has no
     /// records.
     pub(crate) fn make(&self, table: &str, description: &Description) -> Result<(), Error> {
-        self.disk.create_dir_all(&Path::new(STREAMS).join(table).join("log"))?;
-        Log::open(self.log_of(table), Options::default())?.close()?;
+        self.make_log(table)?;
         self.describe(table, description)
+    }
+
+    /// Makes the log of a stream, unless there is one.
+    pub(crate) fn make_log(&self, table: &str) -> Result<(), Error> {
+        self.expect_in_place()?;
+        self.disk.create_dir_all(&Path::new(STREAMS).join(table).join("log"))?;
+        Ok(Log::open(self.log_of(table), Options::default())?.close()?)
     }
 
     pub(crate) fn describe(&self, table: &str, description: &Description) -> Result<(), Error> {

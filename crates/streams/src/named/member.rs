@@ -5,15 +5,16 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use host::locked;
-use sealer::{Dataset, Pin, Store};
+use sealer::{Continuation, Dataset, Pin, Store, continue_store};
 use tokio::sync::Notify;
 
-use crate::error::Error;
+use crate::error::{Error, blocking};
 use crate::log::home::Home;
 use crate::log::keep::Keep;
+use crate::named::claim::Tenure;
 use crate::named::dir::{Description, StreamsDir};
 use crate::named::flow::Flow;
-use crate::named::plan::{OwnPlan, RECORDS};
+use crate::named::plan::{OwnPlan, RECORDS, plan_of};
 use crate::output::{Output, OutputSettings, Sealing};
 use crate::stream::{Stream, StreamSettings};
 use crate::streams::Streams;
@@ -37,6 +38,7 @@ pub struct NamedStream {
     stream: Stream,
     pub(crate) output: Arc<Output>,
     pub(crate) store: Store,
+    tenure: Arc<Tenure>,
     /// Locked while its settings are changed.
     settings: Mutex<(Description, Rules)>,
     pub(crate) flow: Mutex<Flow>,
@@ -69,12 +71,12 @@ impl NamedStream {
     /// Nothing is read yet, so that a thousand streams can start at once.
     pub(crate) fn new(
         (table, description): (String, Description),
-        (home, store): (Home, Store),
+        (home, store, tenure): (Home, Store, Arc<Tenure>),
         rules: &Rules,
         streams: &Streams,
     ) -> NamedStream {
         let stream = Stream::new(home, streams.objects().scratch(), streams.clock());
-        stream.take_settings(settings(&description, rules, &store));
+        stream.take_settings(settings(&description, rules, &store, &tenure));
         let output = stream.outputs().pop().expect("its settings have one output");
         let (flow, is_awake, configured, sealed, is_ended) = Default::default();
         let (name, settings) = (description.name.clone(), Mutex::new((description, rules.clone())));
@@ -84,6 +86,7 @@ impl NamedStream {
             stream,
             output,
             store,
+            tenure,
             settings,
             flow,
             is_awake,
@@ -132,12 +135,21 @@ impl NamedStream {
         }
     }
 
-    /// Returns its table with every record that was acknowledged before this call. May wait for the store.
+    /// Returns its table with every record that was acknowledged before this call.
     ///
     /// # Errors
-    /// Those of [`Output::snapshot`].
-    pub fn snapshot(&self) -> Result<Dataset, Error> {
-        Ok(self.output.snapshot()?)
+    /// Those of [`Output::snapshot`], also if the store is needed and has been silent for some seconds.
+    pub async fn snapshot(&self) -> Result<Dataset, Error> {
+        let output = Arc::clone(&self.output);
+        self.output.unless_silent(blocking(move || Ok(output.snapshot()?))).await
+    }
+
+    /// Lets its log continue its table, if the daemon before has sealed a last chunk during the take-over.
+    pub(crate) fn continue_table(&self) -> Result<(), Error> {
+        self.tenure.expect_own()?;
+        let (plan, store, log) = self.output.parts()?;
+        continue_store(&plan, &log, &store, Continuation::default())?;
+        Ok(self.output.refresh()?)
     }
 
     pub(crate) fn rules(&self) -> Rules {
@@ -147,14 +159,15 @@ impl NamedStream {
     pub(crate) fn set_rules(&self, rules: &Rules) {
         let mut own = locked(&self.settings);
         own.1.clone_from(rules);
-        self.stream.take_settings(settings(&own.0, rules, &self.store));
+        self.stream.take_settings(settings(&own.0, rules, &self.store, &self.tenure));
         self.configured.notify_one();
     }
 
     /// Chooses the type of a column, and returns when the table has it. After a failure or a crash, the sealer goes on
     /// with it.
     pub(crate) fn pin(&self, pin: Pin, dir: &StreamsDir) -> Result<(), Error> {
-        let table = self.snapshot()?;
+        self.tenure.expect_own()?;
+        let table = self.output.snapshot()?;
         let pin = table.shape().iter().fold(pin, |pin, shape| shape.with_keys(pin));
         {
             let mut own = locked(&self.settings);
@@ -162,7 +175,7 @@ impl NamedStream {
             description.pins.retain(|known| known.path() != pin.path());
             description.pins.push(pin);
             dir.describe(&self.table, &description)?;
-            self.stream.take_settings(settings(&description, &own.1, &self.store));
+            self.stream.take_settings(settings(&description, &own.1, &self.store, &self.tenure));
             own.0 = description;
         }
         // A sealer with a new plan applies its pins first.
@@ -193,8 +206,9 @@ impl NamedStream {
     }
 }
 
-fn settings(description: &Description, rules: &Rules, store: &Store) -> StreamSettings {
-    let source = Arc::new(OwnPlan::new(description, store, rules.seal_after));
+fn settings(description: &Description, rules: &Rules, store: &Store, tenure: &Arc<Tenure>) -> StreamSettings {
+    let plan = plan_of(description, store, rules.seal_after);
+    let source = Arc::new(OwnPlan { plan, store: store.clone(), tenure: Arc::clone(tenure) });
     let output = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
     StreamSettings { keep: rules.keep.clone(), outputs: vec![output], followers: Vec::new() }
 }

@@ -29,6 +29,7 @@ use crate::error::{Error, blocking};
 use crate::log::append::{Append, Appended};
 use crate::log::home::Home;
 pub use crate::named::claim::IfClaimed;
+use crate::named::claim::Tenure;
 pub(crate) use crate::named::claim::namespaces;
 pub use crate::named::dir::{Claimed, Identity};
 use crate::named::dir::{Description, StreamsDir};
@@ -51,8 +52,7 @@ const UNSEALED_BYTES_MAX: u64 = 4 * CHUNK_BYTES;
 const SLOWED_MAX: Duration = Duration::from_secs(2);
 
 /// What mends a log and a table that do not belong together. It ends a sentence.
-const TAKE_OVER: &str =
-    " (after a restored backup, start the daemon once with --take-over, which keeps the records of both)";
+const TAKE_OVER: &str = " (after a restored backup, a lost log or a forced truncate, start the daemon once with --take-over, which keeps the records of both)";
 
 /// How many streams can be made or removed at a time.
 const CHANGES_MAX: usize = 8;
@@ -64,7 +64,8 @@ pub struct NamedStreams(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     site: Site,
-    dir: StreamsDir,
+    dir: Arc<StreamsDir>,
+    tenure: Arc<Tenure>,
     streams: Streams,
     turns: Arc<Turns>,
     state: Mutex<State>,
@@ -87,8 +88,8 @@ struct State {
     unreadable: BTreeMap<String, String>,
     /// The streams that were used last, the newest at the end.
     awake: VecDeque<Weak<NamedStream>>,
-    /// Who has taken the namespace over.
-    lost_to: Option<String>,
+    /// Why the directory cannot be used.
+    away: Option<String>,
 }
 
 impl NamedStreams {
@@ -99,20 +100,20 @@ impl NamedStreams {
     /// [`Error::Claimed`] if another daemon has the directory or the namespace; [`Error::Invalid`] if the directory
     /// has had another store or namespace; those of the disk and the store.
     pub fn open(site: Site, rules: Rules, streams: &Streams) -> Result<NamedStreams, Error> {
-        let (dir, claim) = site.enter(streams.runtime())?;
+        let (dir, tenure) = site.enter(streams.runtime())?;
         let (found, removed) = (dir.streams()?, dir.removals()?.into_iter().collect());
         let (members, unreadable, awake) = Default::default();
-        let state =
-            Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, lost_to: None });
-        let (turns, changing, hasher) = Default::default();
+        let state = Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, away: None });
+        let (turns, (changing, hasher)) = (Arc::new(Turns::new(site.if_claimed)), Default::default());
         let (started, is_started) = tokio::sync::oneshot::channel();
         let watching = Task::start(streams.runtime(), async move {
             let Ok(own) = is_started.await else { return };
-            tokio::join!(watch_room(&own), watch_store(&own, claim));
+            tokio::join!(watch_room(&own), watch_store(&own));
         });
         let shared = Shared {
             site,
             dir,
+            tenure,
             streams: streams.clone(),
             turns,
             state,
@@ -133,8 +134,9 @@ impl NamedStreams {
     }
 
     fn start(&self, table: String, description: Description) -> Arc<NamedStream> {
-        let Shared { site, dir, streams, turns, state, .. } = &*self.0;
-        let places = (Home::Own(dir.log_of(&table)), site.store_of(&site.namespace, &table));
+        let Shared { site, dir, tenure, streams, turns, state, .. } = &*self.0;
+        let places =
+            (Home::Own(dir.log_of(&table)), site.store_of(&site.namespace, &table), Arc::clone(tenure));
         let mut state = locked(state);
         let named = Arc::new(NamedStream::new((table.clone(), description), places, &state.rules, streams));
         let task = Task::start(streams.runtime(), tend(Arc::clone(&named), Arc::clone(turns)));
@@ -166,7 +168,7 @@ impl NamedStreams {
 
     /// Returns whether another daemon has taken the namespace over.
     pub(crate) fn is_lost(&self) -> bool {
-        locked(&self.0.state).lost_to.is_some()
+        self.0.tenure.expect_not_lost().is_err()
     }
 
     /// Returns a stream for use. It waits for nothing.
@@ -234,7 +236,7 @@ impl NamedStreams {
                     );
                     return Err(Error::NameTaken(what));
                 }
-                None => state.expect_own()?,
+                None => self.0.tenure.expect_not_lost()?,
             }
             if state.removed.contains(&table) {
                 return Err(Error::Later(format!(
@@ -264,7 +266,7 @@ impl NamedStreams {
     /// [`NamedStreams::get_or_make`] and of [`Stream::change`](crate::Stream::change).
     pub async fn append(&self, name: &str, append: Append) -> Result<Appended, Error> {
         let bytes = append.body.len();
-        locked(&self.0.state).expect_own()?;
+        self.0.tenure.expect_not_lost()?;
         if !self.0.turns.room.take(bytes) {
             return Err(Error::Later(self.lacks_room()));
         }
@@ -294,7 +296,6 @@ impl NamedStreams {
     /// Those of [`NamedStreams::get_or_make`] and of the store. After a failure of the store, the sealer goes on with
     /// the pin.
     pub async fn pin(&self, name: &str, pin: Pin) -> Result<Arc<NamedStream>, Error> {
-        locked(&self.0.state).expect_own()?;
         let (own, named) = (self.clone(), self.get_or_make(name).await?);
         blocking(move || {
             let gone = || Error::NoStream(format!("the stream {} was removed", named.name()));
@@ -306,14 +307,15 @@ impl NamedStreams {
     /// Removes a stream with its log and its table.
     ///
     /// # Errors
-    /// Those of [`NamedStreams::get`]. [`Error::Later`] if the stream is gone, but the store still has files of it:
-    /// their removal is tried again.
+    /// Those of [`NamedStreams::get`] and of the store. If the store fails halfway, the stream is gone, and the removal
+    /// of its files is tried again.
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         let (own, turn) = (self.clone(), self.turn_for(&table_of(name)).await);
         let named = self.get(name)?;
         blocking(move || {
             let (table, _turn) = (&named.table, turn);
-            locked(&own.0.state).expect_own()?;
+            own.0.dir.expect_in_place()?;
+            own.0.tenure.expect_own()?;
             locked(&own.0.state).members.remove(table);
             named.end();
             if let Err(error) = own.0.dir.begin_removal(table) {
@@ -323,9 +325,8 @@ impl NamedStreams {
             }
             locked(&own.0.state).removed.insert(table.clone());
             own.finish_removal(table).map_err(|error| {
-                Error::Later(format!(
-                    "the stream is gone, and its files go when the store lets them: {error}"
-                ))
+                let what = format!("the stream is gone, and its files go when the store lets them: {error}");
+                sealer::Error::Store { what, is_transient: true }.into()
             })
         })
         .await
@@ -335,6 +336,7 @@ impl NamedStreams {
     fn finish_removal(&self, table: &str) -> Result<(), Error> {
         let Shared { site, dir, state, .. } = &*self.0;
         if locked(state).removed.contains(table) {
+            self.0.tenure.expect_own()?;
             site.store.place().remove_folder(&format!("{}/{table}", site.namespace))?;
             dir.end_removal(table)?;
             locked(state).removed.remove(table);
@@ -344,27 +346,36 @@ impl NamedStreams {
 
     fn look_at_room(&self) {
         self.0.dir.space().into_iter().for_each(|space| self.0.turns.room.note(space));
+        locked(&self.0.state).away = self.0.dir.expect_in_place().err().map(|error| error.to_string());
     }
 
     /// Returns what needs care. It waits for nothing.
     pub fn health(&self) -> Vec<Condition> {
-        let state = locked(&self.0.state);
-        if let Some(taken) = &state.lost_to {
+        if let Err(taken) = self.0.tenure.expect_not_lost() {
             return vec![Concern::NamespaceLost.because(format!("this daemon takes no records: {taken}"))];
+        }
+        let state = locked(&self.0.state);
+        if let Some(why) = &state.away {
+            return vec![Concern::LogAway.because(why.clone())];
         }
         let unreadable = state.unreadable.iter();
         let mut conditions: Vec<_> = unreadable
             .map(|(table, why)| {
-                Concern::LogAway.because(format!("the stream of {table} cannot be opened: {why}"))
+                Concern::TableFailing.because(format!("the stream of {table} cannot be opened: {why}"))
             })
             .collect();
         drop(state);
         conditions.extend(self.0.turns.room.is_full().then(|| Concern::LogFull.because(self.lacks_room())));
         for named in self.all() {
-            let advice = if named.output.has_other_history() { TAKE_OVER } else { "" };
-            conditions.extend(
-                named.stream().health().into_iter().map(|one| one.concern.because(one.what + advice)),
-            );
+            let has_other_history = named.output.has_other_history();
+            conditions.extend(named.stream().health().into_iter().map(|Condition { concern, what }| {
+                match concern {
+                    // A log that is away would take the whole daemon out of service, and the others are here.
+                    Concern::LogAway => Concern::TableFailing.because(what + TAKE_OVER),
+                    _ if has_other_history => concern.because(what + TAKE_OVER),
+                    _ => concern.because(what),
+                }
+            }));
         }
         conditions
     }
@@ -386,9 +397,5 @@ impl State {
         self.members.contains_key(table)
             || self.removed.contains(table)
             || self.unreadable.contains_key(table)
-    }
-
-    fn expect_own(&self) -> Result<(), Error> {
-        self.lost_to.clone().map_or(Ok(()), |taken| Err(Error::Claimed(taken)))
     }
 }

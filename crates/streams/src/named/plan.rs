@@ -1,9 +1,11 @@
 //! The plan of a named stream: one table that shapes itself, in a folder of the daemon's store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sealer::{Columns, Cut, Error, Filter, Finality, Late, Layout, Numbering, Plan, Retain, Store, Table};
 
+use crate::named::claim::Tenure;
 use crate::named::dir::Description;
 use crate::output::{Event, PlanSource};
 
@@ -19,31 +21,25 @@ const CHUNK_RECORDS: u64 = 1_000_000;
 #[derive(Debug)]
 pub(crate) struct OwnPlan {
     pub(crate) plan: Plan,
-    store: Store,
+    pub(crate) store: Store,
+    pub(crate) tenure: Arc<Tenure>,
 }
 
-impl OwnPlan {
-    pub(crate) fn new(
-        Description { name, pins }: &Description,
-        store: &Store,
-        seal_after: Duration,
-    ) -> OwnPlan {
-        let (file, columns) = (format!("{RECORDS}.parquet"), Columns::auto(pins));
-        let plan = Plan {
-            dataset: name.clone(),
-            store: store.url().to_owned(),
-            cut: Cut { records: Some(CHUNK_RECORDS), bytes: CHUNK_BYTES, age: Some(seal_after) },
-            first_block: 0,
-            numbering: Numbering::OnePerBlock,
-            finality: Finality::Lag(0),
-            late: Late::Stop,
-            parent: None,
-            layout: Layout::Loghold,
-            retain: Retain::All,
-            consumer: "sealer".to_owned(),
-            tables: vec![Table { type_no: None, filter: Filter::default(), file, columns }],
-        };
-        OwnPlan { plan, store: store.clone() }
+pub(crate) fn plan_of(Description { name, pins }: &Description, store: &Store, seal_after: Duration) -> Plan {
+    let (file, columns) = (format!("{RECORDS}.parquet"), Columns::auto(pins));
+    Plan {
+        dataset: name.clone(),
+        store: store.url().to_owned(),
+        cut: Cut { records: Some(CHUNK_RECORDS), bytes: CHUNK_BYTES, age: Some(seal_after) },
+        first_block: 0,
+        numbering: Numbering::OnePerBlock,
+        finality: Finality::Lag(0),
+        late: Late::Stop,
+        parent: None,
+        layout: Layout::Loghold,
+        retain: Retain::All,
+        consumer: "sealer".to_owned(),
+        tables: vec![Table { type_no: None, filter: Filter::default(), file, columns }],
     }
 }
 
@@ -59,6 +55,16 @@ impl PlanSource for OwnPlan {
     /// The store was checked when the namespace was claimed.
     fn is_store_trusted(&self) -> bool {
         true
+    }
+
+    fn expect_may_seal(&self) -> Result<(), Error> {
+        self.tenure.expect_own().map_err(|error| match error {
+            crate::Error::Tables(error) => error,
+            other => Error::Store {
+                is_transient: !matches!(other, crate::Error::Claimed(_)),
+                what: other.to_string(),
+            },
+        })
     }
 
     fn report(&self, event: Event<'_>) {

@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::Space;
 
-/// Appends leave this much free, or a tenth of a small disk. Sealing and trimming need it to make room again.
-const RESERVE_BYTES: u64 = 1 << 30;
+/// Appends leave a tenth of the disk free within these bounds, but a third of a tiny one. Sealing and trimming need
+/// that to make room again, and logs for their next files.
+const RESERVE_BYTES: [u64; 2] = [128 << 20, 1 << 30];
 
 #[derive(Debug)]
 pub(crate) struct Room {
@@ -22,8 +23,8 @@ impl Default for Room {
 
 impl Room {
     pub(crate) fn note(&self, Space { free, total }: Space) {
-        let [free, reserve] =
-            [free, RESERVE_BYTES.min(total / 10)].map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+        let [free, reserve] = [free, (total / 10).clamp(RESERVE_BYTES[0], RESERVE_BYTES[1]).min(total / 3)]
+            .map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         self.reserve.store(reserve, Ordering::Relaxed);
         self.left.store(free - reserve, Ordering::Relaxed);
     }
@@ -37,7 +38,7 @@ impl Room {
 
     /// Returns whether sealed records should leave the logs early.
     pub(crate) fn is_short(&self) -> bool {
-        self.left.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed).saturating_mul(2)
+        self.left.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_full(&self) -> bool {

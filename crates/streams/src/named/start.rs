@@ -1,6 +1,7 @@
 //! The start of a daemon's named streams: claims their namespace, and continues the tables of a lost machine.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
@@ -10,10 +11,10 @@ use sealer::{Continuation, continue_store};
 use tokio::runtime::Handle;
 
 use crate::error::Error;
-use crate::named::claim::{Claim, IfClaimed, claim, successor};
-use crate::named::dir::{Claimed, Description, Identity, StreamsDir};
+use crate::named::claim::{IfClaimed, Tenure, last_number};
+use crate::named::dir::{Claimed, Description, StreamsDir};
 use crate::named::name::{expect_stream_name, table_of};
-use crate::named::plan::OwnPlan;
+use crate::named::plan::plan_of;
 
 /// How long a start waits to hear whether its namespace was taken over. A store that is away must not delay it.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -41,27 +42,42 @@ impl Site {
         self.store.below(&format!("{namespace}/{table}"))
     }
 
-    /// Opens the directory, and makes sure that the namespace is its own. Returns the number of its claim.
-    pub(crate) fn enter(&self, runtime: &Handle) -> Result<(StreamsDir, u64), Error> {
+    /// Opens the directory, and claims the namespace.
+    pub(crate) fn enter(&self, runtime: &Handle) -> Result<(Arc<StreamsDir>, Arc<Tenure>), Error> {
         let (dir, identity) = StreamsDir::open(&self.dir)?;
-        let store = (!self.is_store_in_dir).then(|| self.store.url().to_owned());
-        if let Some(known) = &identity.claim {
-            self.expect_same(known, store.as_deref())?;
-            if self.if_claimed == IfClaimed::Refuse {
-                return self.expect_still_own(known.number, runtime).map(|()| (dir, known.number));
-            }
-        } else if !self.store.url().starts_with("file:") {
+        let (dir, store) = (Arc::new(dir), (!self.is_store_in_dir).then(|| self.store.url().to_owned()));
+        let known = identity
+            .claim
+            .as_ref()
+            .map(|known| self.expect_same(known, store.as_deref()).map(|()| known.number));
+        let known = known.transpose()?;
+        if known.is_none() && !self.store.url().starts_with("file:") {
             self.store.check()?;
         }
-        let own = Claim {
-            owner: identity.owner.clone(),
-            place: format!("{} on {}", dir.root().display(), self.machine),
+        let number = match self.if_claimed {
+            IfClaimed::Refuse => known.unwrap_or(0),
+            IfClaimed::TakeOver => last_number(&self.store, &self.namespace)?,
         };
-        let number = claim(&self.store, &self.namespace, &own, self.if_claimed)?;
-        // This comes before the claim is noted, so that a start after a crash does it again.
-        self.continue_tables(&dir)?;
-        let claim = Some(Claimed { store, namespace: self.namespace.clone(), number });
-        dir.save_identity(&Identity { claim, ..identity }).map(|()| (dir, number))
+        if self.if_claimed == IfClaimed::TakeOver && known != Some(number) {
+            if number == 0 {
+                tracing::warn!(
+                    namespace = self.namespace,
+                    "no daemon has had it, so there is nothing to take over"
+                );
+            }
+            // Another daemon has had these tables since, and may have added to them.
+            dir.removals()?.iter().try_for_each(|table| dir.end_removal(table))?;
+        }
+        let before = Claimed { store, namespace: self.namespace.clone(), number };
+        let place = format!("{} on {}", dir.root().display(), self.machine);
+        let tenure = Arc::new(Tenure::after(before, (Arc::clone(&dir), identity), &self.store, place));
+        if known.is_some() && self.if_claimed == IfClaimed::Refuse {
+            claim_in_time(&tenure, runtime)?;
+        } else {
+            tenure.expect_own()?;
+            self.continue_tables(&dir)?;
+        }
+        Ok((dir, tenure))
     }
 
     fn expect_same(&self, known: &Claimed, store: Option<&str>) -> Result<(), Error> {
@@ -76,16 +92,6 @@ impl Site {
         )))
     }
 
-    fn expect_still_own(&self, number: u64, runtime: &Handle) -> Result<(), Error> {
-        let (site, (sender, answer)) = (self.clone(), sync_channel(1));
-        runtime.spawn_blocking(move || drop(sender.send(successor(&site.store, &site.namespace, number))));
-        match answer.recv_timeout(ANSWER_MAX) {
-            Ok(Ok(Some(taken))) => Err(Error::Claimed(taken)),
-            // The question is asked again while the daemon runs.
-            _ => Ok(()),
-        }
-    }
-
     /// Gives each table of the namespace a stream whose log continues it.
     fn continue_tables(&self, dir: &StreamsDir) -> Result<(), Error> {
         let (here, removed) = (dir.streams()?, dir.removals()?);
@@ -96,13 +102,20 @@ impl Site {
             if expect_stream_name(&description.name).is_err() || table_of(&description.name) != table {
                 continue;
             }
-            if !here.contains_key(&table) {
-                dir.make(&table, &description)?;
-            }
-            let plan = OwnPlan::new(&description, &store, Duration::ZERO).plan;
+            let is_new = !here.contains_key(&table);
+            let made = if is_new { dir.make(&table, &description) } else { dir.make_log(&table) };
+            let plan = plan_of(&description, &store, Duration::ZERO);
+            let continued = made.and_then(|()| {
+                Ok(continue_store(
+                    &plan,
+                    &Reader::open(dir.log_of(&table))?,
+                    &store,
+                    Continuation::default(),
+                )?)
+            });
             // One damaged table must not keep the others from going on. Its own conditions report it.
-            match continue_store(&plan, &Reader::open(dir.log_of(&table))?, &store, Continuation::default()) {
-                Err(error) if error.is_transient() => return Err(error.into()),
+            match continued {
+                Err(Error::Tables(error)) if error.is_transient() => return Err(error.into()),
                 Err(error) => {
                     tracing::warn!(stream = description.name, %error, "its log does not continue its table");
                 }
@@ -111,4 +124,12 @@ impl Site {
         }
         Ok(())
     }
+}
+
+/// Fails if the store says in time that another daemon has the namespace. Otherwise the claim is written later.
+fn claim_in_time(tenure: &Arc<Tenure>, runtime: &Handle) -> Result<(), Error> {
+    let (own, (sender, answer)) = (Arc::clone(tenure), sync_channel(1));
+    runtime.spawn_blocking(move || drop(sender.send(own.expect_own())));
+    drop(answer.recv_timeout(ANSWER_MAX));
+    tenure.expect_not_lost()
 }

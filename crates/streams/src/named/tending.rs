@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::change::Change;
 use crate::log::keep::Keep;
 use crate::log::trim::Trim;
+use crate::named::claim::IfClaimed;
 use crate::named::member::NamedStream;
 use crate::named::room::Room;
 use crate::output::Turn;
@@ -31,12 +32,13 @@ pub(crate) struct Turns {
     /// Each sealer has a chunk in memory.
     sealers: Semaphore,
     pub(crate) room: Room,
+    if_claimed: IfClaimed,
 }
 
-impl Default for Turns {
-    fn default() -> Turns {
+impl Turns {
+    pub(crate) fn new(if_claimed: IfClaimed) -> Turns {
         let [logs, tables, sealers] = [4, 4, 4].map(Semaphore::new);
-        Turns { logs, tables, sealers, room: Room::default() }
+        Turns { logs, tables, sealers, room: Room::default(), if_claimed }
     }
 }
 
@@ -86,8 +88,12 @@ async fn seal(named: &Arc<NamedStream>, turns: &Turns) {
     let mut changes = named.stream().log().changes.subscribe();
     loop {
         changes.mark_unchanged();
-        let work = |named: &NamedStream| {
-            let turn = named.output.take_turn();
+        let may_continue = turns.if_claimed == IfClaimed::TakeOver;
+        let work = move |named: &NamedStream| {
+            let mut turn = named.output.take_turn();
+            if may_continue && named.output.has_other_history() && named.continue_table().is_ok() {
+                turn = Turn::After(SEAL_EVERY[0]);
+            }
             let unsealed = named.stream().backlogs().pop().map_or(0, |backlog| backlog.records);
             locked(&named.flow).note_unsealed(unsealed);
             (turn, unsealed)

@@ -1,13 +1,12 @@
 //! The two tasks that watch over all named streams: one looks at their disk, and the other at their store.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use host::locked;
 use tokio::time::sleep;
 
 use crate::error::{Error, blocking};
-use crate::named::claim::successor;
 use crate::named::{NamedStreams, Shared, TAKE_OVER};
 
 /// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
@@ -26,19 +25,17 @@ pub(super) async fn watch_room(own: &Weak<Shared>) {
 }
 
 /// Notices a take-over and tables without a stream, and finishes the removals that were interrupted.
-pub(super) async fn watch_store(own: &Weak<Shared>, claim: u64) {
+pub(super) async fn watch_store(own: &Weak<Shared>) {
     let mut is_compared = false;
     while let Some(own) = own.upgrade().map(NamedStreams) {
-        let site = own.0.site.clone();
-        match blocking(move || successor(&site.store, &site.namespace, claim)).await {
-            Ok(Some(taken)) => {
+        let tenure = Arc::clone(&own.0.tenure);
+        match blocking(move || tenure.expect_own()).await {
+            Err(Error::Claimed(taken)) => {
                 tracing::warn!("{taken}: this one takes no more records, and seals none");
-                let mut state = locked(&own.0.state);
-                state.lost_to = Some(taken);
-                state.members.values_mut().for_each(|(_, task)| *task = None);
+                locked(&own.0.state).members.values_mut().for_each(|(_, task)| *task = None);
                 return;
             }
-            Ok(None) => {
+            Ok(()) => {
                 is_compared = is_compared || find_tables_without_stream(&own).await.is_ok();
                 let removed = locked(&own.0.state).removed.clone();
                 for table in removed {

@@ -30,6 +30,9 @@ const REFRESH_EVERY: Duration = Duration::from_mins(1);
 /// thread while it waits.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// How often a query that waits checks whether it waits for a silent store.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
 /// Where a plan comes from, and who hears of its sealing. The methods may block the thread.
 pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Returns the plan as it is now.
@@ -48,6 +51,14 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// before the first chunk.
     fn is_store_trusted(&self) -> bool {
         false
+    }
+
+    /// Is asked before each step of the sealer that may write to the store.
+    ///
+    /// # Errors
+    /// Says why this process must not.
+    fn expect_may_seal(&self) -> Result<(), sealer::Error> {
+        Ok(())
     }
 
     /// Hears what the sealer has done.
@@ -237,13 +248,34 @@ impl Output {
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
         let (tables, log) = self.tables()?;
         self.expect_answer()?;
+        // A look notes this too, but it may have to wait for its turn.
+        let is_first = tables.live.needs_store() && locked(&self.seen).asked_since.is_none();
+        if is_first {
+            locked(&self.seen).asked_since = Some(self.now());
+        }
         let snapshot = tables.live.snapshot(&log);
-        locked(&self.seen).load_failure = snapshot.as_ref().err().cloned();
+        let mut seen = locked(&self.seen);
+        seen.load_failure = snapshot.as_ref().err().cloned();
+        seen.asked_since.take_if(|_| is_first);
         snapshot
     }
 
+    /// Waits for work that takes a snapshot, but not for a store that is silent.
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            match tokio::time::timeout(ASK_EVERY, &mut work).await {
+                Ok(done) => return done,
+                Err(_) => self.expect_answer()?,
+            }
+        }
+    }
+
     /// Fails if a snapshot needs the store, and the store has been silent for a while. It waits for nothing.
-    pub(crate) fn expect_answer(&self) -> Result<(), sealer::Error> {
+    fn expect_answer(&self) -> Result<(), sealer::Error> {
         let asked_since = locked(&self.seen).asked_since;
         if asked_since.is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX)
             && self.needs_store()

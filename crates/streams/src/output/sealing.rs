@@ -91,6 +91,7 @@ impl Output {
                     .for_each(|(_, all)| *all = rewritten.saturating_add(bytes));
             }
             started.stepped = None;
+            self.settings().source.expect_may_seal()?;
             let done = started.sealer.step()?;
             started.stepped = Some((self.now(), done != Step::Waiting { records: 0 }));
             step = Some(done);

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use intake::Format;
@@ -18,6 +19,7 @@ use crate::commands::log::meter::Meter;
 use crate::commands::stream::batches::Batches;
 use crate::commands::stream::client::{ANSWER_MAX, Client};
 use crate::commands::stream::inputs::Input;
+use crate::commands::stream::report::Stream;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::output::{plain, print, print_object};
@@ -25,6 +27,9 @@ use crate::protocol::{Appended, FRAMES};
 use crate::runtime::{in_thread, run_until_stopped, runtime, start_thread};
 use crate::settings::Settings;
 use crate::stop_signal::Until;
+
+/// How long the command waits to hear of values without a column.
+const MISFITS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// What the daemon has acknowledged. Its fields are stable.
 #[derive(Debug, Serialize)]
@@ -112,6 +117,7 @@ async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outco
     loop {
         let batches = batches.clone();
         let Some(batch) = in_thread("the reader", move || batches.take()).await?? else {
+            mention_misfits(client, sent.stream).await;
             return Ok(Exit::Done);
         };
         let (key, body) = (format!("{run}-{}", sent.records), Bytes::from(batch.frames));
@@ -129,6 +135,18 @@ async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outco
         sent.first = sent.first.or(first);
         sent.last = first.map(|first| (first + records).saturating_sub(1));
         meter.show(batch.input_bytes, bytes_all, || format!(", {}", counted(sent.records, "record")));
+    }
+}
+
+/// A header such as `km/h` gets no column. The records are safe, so no failure of this question counts.
+async fn mention_misfits(client: &Client, name: &str) {
+    let answer = async {
+        let answer = client.request(Method::GET, &[name], &[]).timeout(MISFITS_TIME_MAX).send().await.ok()?;
+        serde_json::from_slice::<Stream>(&answer.bytes().await.ok()?).ok()
+    };
+    if let Some(Stream { misfits: misfits @ 1.., .. }) = answer.await {
+        let values = counted(misfits, "value");
+        client.notes.say(&format!("the table has {values} in no column: `loghold stream show` says why"));
     }
 }
 

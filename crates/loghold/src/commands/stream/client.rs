@@ -122,7 +122,11 @@ impl Client {
     /// Fails if nothing answers, or if the token or the stream's name is refused.
     pub(super) async fn expect_welcome(&self, stream: &str) -> Outcome<()> {
         let look = async || {
-            let sent = self.request(Method::GET, &[stream], &[]).timeout(ANSWER_MAX).send().await;
+            let sent = self
+                .request(Method::GET, &[stream, "records"], &[("start", "end")])
+                .timeout(ANSWER_MAX)
+                .send()
+                .await;
             let answer = sent.map_err(|error| self.miss(&error))?;
             self.has_answered.set(true);
             match answer.status() {

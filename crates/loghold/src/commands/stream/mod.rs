@@ -5,6 +5,7 @@ mod batches;
 mod client;
 mod inputs;
 pub(crate) mod list;
+pub(crate) mod nearby;
 mod pin;
 mod report;
 mod rm;

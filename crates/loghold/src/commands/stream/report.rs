@@ -15,6 +15,7 @@ pub(super) struct Listing {
     pub(super) namespace: String,
     /// The URL of the catalog.
     pub(super) engines: String,
+    pub(super) data_dirs: Vec<std::path::PathBuf>,
     pub(super) streams: Vec<Whole<Row>>,
 }
 
@@ -40,6 +41,7 @@ pub(super) struct Stream {
     pub(super) consumers: Vec<Consumer>,
     pub(super) store: String,
     pub(super) columns: Vec<Column>,
+    pub(super) misfits: u64,
     #[serde(default)]
     pub(super) notes: Vec<String>,
 }

@@ -86,7 +86,7 @@ fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         let has_dash = stream.starts_with('-') || path.starts_with('-');
         let words = if has_dash { format!("{option} -- {words}") } else { format!(" {words}{option}") };
         lines.push(format!("  to mend it: loghold stream pin{words}"));
-        if mend == "text" {
+        if mend == "text" && kind != "bool" {
             lines.push(format!("  SQL then has to cast {name} to calculate with it"));
         }
     }

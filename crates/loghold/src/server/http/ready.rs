@@ -15,7 +15,7 @@ use crate::server::http::reply::{Problem, text};
 
 /// The conditions under which the daemon fails all its clients, or all producers. One table that fails is not
 /// among them, because the others can still be read.
-const NOT_READY: [&str; 3] = ["log_away", "log_failed", "certificate_ended"];
+const NOT_READY: [&str; 4] = ["log_away", "log_failed", "namespace_lost", "certificate_ended"];
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Probing {

@@ -115,7 +115,7 @@ impl Problem {
 
     /// Returns the same as a 503 if the request may succeed later, because shippers send nothing else again.
     pub(super) fn passing(self) -> Problem {
-        let may_pass = self.status >= 500 || matches!(self.code, "locked" | "too_slow");
+        let may_pass = self.status >= 500 || matches!(self.code, "locked" | "too_slow" | "not_found");
         if may_pass { Problem { hint: self.hint, ..Problem::new("busy", self.detail) } } else { self }
     }
 

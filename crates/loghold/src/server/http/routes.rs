@@ -101,8 +101,7 @@ fn of_streams() -> Vec<Route> {
     let consumer = "/v1/streams/{stream}/consumers/{name}";
     vec![
         get("/v1/streams", "The streams, with their rows, rates, lags and sizes").in_thread(streams::list),
-        get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
-            .in_thread(streams::show),
+        get("/v1/streams/{stream}", "One stream, with its columns and its consumers").at_once(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
             .at_once(streams::remove),
         get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),

@@ -1,9 +1,11 @@
 //! The routes of named streams that the one log of `--log` lacks. The others are in [`super::log`].
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
-use sealer::{Pin, Shape, ShapedColumn};
+use sealer::{Dataset, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::NamedStream;
+use streams::{NamedStream, NamedStreams};
 
 use crate::chunk_report::milliseconds;
 use crate::protocol::Appended;
@@ -21,6 +23,8 @@ pub(super) struct StreamsReport {
     namespace: String,
     /// The address of the Iceberg catalog.
     engines: Option<String>,
+    /// The directories of the hold, by which `loghold status` reaches the daemon.
+    data_dirs: Vec<String>,
     streams: Vec<StreamRow>,
 }
 
@@ -50,6 +54,8 @@ pub(super) struct StreamReport {
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
+    /// How many values are in no column, but in `_rest` or `_raw`.
+    misfits: u64,
     /// Sentences about records and keys that have no column.
     notes: Vec<String>,
 }
@@ -143,17 +149,27 @@ pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Probl
     let namespace = all.site().namespace.clone();
     let streams = all.all().iter().map(|named| StreamRow::of(named, &namespace)).collect();
     let engines = call.now.engines.address.map(|address| format!("{scheme}://{address}"));
-    Ok(Json(StreamsReport { namespace, engines, streams }))
+    let data_dirs = call.now.chosen.settings.data_dirs().iter().flat_map(std::path::absolute);
+    let data_dirs = data_dirs.map(|dir| dir.display().to_string()).collect();
+    Ok(Json(StreamsReport { namespace, engines, data_dirs, streams }))
 }
 
-pub(super) fn show(call: &Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
-    let all = call.api.named()?;
-    report(&*all.get(name_in(call))?, &all.site().namespace)
+pub(super) async fn show(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
+    report(api.named()?, api.named()?.get(&stream.unwrap_or_default())?).await
+}
+
+async fn report(all: &NamedStreams, named: Arc<NamedStream>) -> Result<Json<StreamReport>, Problem> {
+    let (namespace, table) = (all.site().namespace.clone(), named.snapshot().await);
+    blocking(move || describe(&named, &namespace, &table)).await
 }
 
 /// The log can be shown whatever the store does.
-fn report(named: &NamedStream, namespace: &str) -> Result<Json<StreamReport>, Problem> {
-    let (stream, table) = (named.stream(), named.snapshot());
+fn describe(
+    named: &NamedStream,
+    namespace: &str,
+    table: &Result<Dataset, streams::Error>,
+) -> Result<Json<StreamReport>, Problem> {
+    let stream = named.stream();
     let shape = table.as_ref().ok().and_then(|table| table.shape());
     let failure = table.as_ref().err().map(|error| format!("the table cannot be read: {error}"));
     Ok(Json(StreamReport {
@@ -161,6 +177,7 @@ fn report(named: &NamedStream, namespace: &str) -> Result<Json<StreamReport>, Pr
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         store: without_secrets(named.store_url()),
         columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
+        misfits: shape.map_or(0, Shape::misfits),
         notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
     }))
 }
@@ -182,7 +199,7 @@ pub(super) async fn pin(
 ) -> Result<Json<StreamReport>, Problem> {
     let (all, pin) = (call.api.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
     let named = all.pin(name_in(&call), pin).await?;
-    blocking(move || report(&named, &all.site().namespace)).await
+    report(&all, named).await
 }
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
