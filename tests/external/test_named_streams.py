@@ -155,6 +155,7 @@ def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_
             send(other, "orders", 8)
             send(other, "new", 9)
             assert "does not answer" in other.ask("/v1/streams/new")["notes"][0]
+        until(lambda: all(row["rows"] for row in other.ask("/v1/streams")["streams"]), "the bucket is read")
         assert [column(other, table, "n") for table in ("edge.orders", "edge.new")] == [[7, 8], [9]]
 
 

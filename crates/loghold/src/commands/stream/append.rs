@@ -29,7 +29,7 @@ use crate::settings::Settings;
 use crate::stop_signal::Until;
 
 /// How long the command waits to hear of values without a column.
-const MISFITS_TIME_MAX: Duration = Duration::from_secs(2);
+const MISFITS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What the daemon has acknowledged. Its fields are stable.
 #[derive(Debug, Serialize)]
