@@ -91,7 +91,7 @@ def test_every_path_that_takes_no_body_refuses_one(log: ServedLog) -> None:
     body = json.dumps({"dry-run": True, "connections": 7})
     for path, methods in operator.ask("/openapi.json")["paths"].items():
         for method in (method for method, operation in methods.items() if "requestBody" not in operation):
-            answer = operator.open(path.format(id="abcd", name="mine"), method.upper(), body, Content_Type="application/json")
+            answer = operator.open(path.format(id="abcd", name="mine", stream="orders"), method.upper(), body, Content_Type="application/json")
             assert answer.status == 400 and "no body" in json.load(answer)["detail"], (method, path)
     operator.ask("/v1/log/trim?before=9", 400, "POST", body)
     operator.ask("/", 405, "POST", "a record")

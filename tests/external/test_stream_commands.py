@@ -130,7 +130,7 @@ def test_without_a_daemon_a_command_says_how_to_start_one(idle: Daemon) -> None:
         assert b"loghold serve DIR" in command.communicate(timeout=WAIT_SECONDS_MAX)[1] and command.returncode == 1
 
 
-def test_the_token_comes_from_a_file_or_from_the_environment(idle: Daemon) -> None:
+def test_the_token_comes_from_a_file_or_from_the_environment(idle: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     tokens = idle.file("tokens", f"only-appends-and-no-more append\n{TOKEN}\n".encode())
     idle.serve("--http", "9701", "--http-token", tokens)
     idle.environment["LOGHOLD_HTTP"] = "9701"
@@ -138,6 +138,9 @@ def test_the_token_comes_from_a_file_or_from_the_environment(idle: Daemon) -> No
     idle.run("append", "s", stdin=LINES, LOGHOLD_HTTP_TOKEN="only-appends-and-no-more")
     assert idle.run("tail", "s", "--token-file", tokens).stdout == LINES.decode()
     idle.run("streams", LOGHOLD_HTTP_TOKEN_FILE=str(tokens))
+    monkeypatch.setenv("LOGHOLD_HTTP_TOKEN_FILE", str(tokens))
+    loghold.Hold("127.0.0.1:9701").stream("s").append({"id": 9})
+    assert json.loads(idle.run("tail", "s", "-n", "1", "--token-file", tokens).stdout) == {"id": 9}
 
 
 def test_tail_prints_the_last_records_or_what_a_consumer_has_not_seen(daemon: Daemon) -> None:
@@ -201,7 +204,10 @@ def test_sql_and_python_pass_the_key_of_the_catalog_on(idle: Daemon) -> None:
     idle.serve("--keys", idle.file("keys", key.encode()))
     idle.give_extensions()
     idle.post("orders", LINES)
+    assert "LOGHOLD_CATALOG_KEY" in idle.run("sql", "SELECT 1", code=1).stderr
     assert idle.run("sql", "-o", "json", "SELECT max(id) AS id FROM orders", LOGHOLD_CATALOG_KEY=key).json() == [{"id": 8}]
+    with pytest.raises(ValueError, match="LOGHOLD_CATALOG_KEY"):
+        loghold.Hold(idle.address).stream("orders").scan()
     assert of_stream(idle, "orders", f"stream.frame({key!r}).height") == 2
 
 

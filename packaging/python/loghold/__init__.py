@@ -77,6 +77,22 @@ class Record:
     data: bytes
 
 
+def _token_in(file: str | None) -> str | None:
+    """The file may be the daemon's own, with several tokens. Returns the first that allows everything, or else the first."""
+    if not file:
+        return None
+    try:
+        with open(file, encoding="utf-8-sig") as opened:
+            text = opened.read()
+    except OSError:
+        # The variable may be meant for the daemon alone. If that needs a token, its refusal says so.
+        return None
+    has_comments = len(text.split()) > 1
+    lines = [line.split(maxsplit=1) for line in text.splitlines() if line.strip()]
+    tokens = [words for words in lines if not (has_comments and words[0].startswith("#"))]
+    return min(tokens, key=lambda words: len(words) > 1 and "administer" not in words[1])[0] if tokens else None
+
+
 class Hold:
     """A hold, and the log that it offers. Each call has a connection of its own, so that threads may share it."""
 
@@ -85,7 +101,7 @@ class Hold:
         self._url = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
         if self._url.scheme not in ("http", "https") or "@" in self._url.netloc or self._url.query or self._url.fragment:
             raise ValueError("an address has the form http://host:port/path or https://host:port/path, and a token is given by itself")
-        self._token = token or os.environ.get("LOGHOLD_HTTP_TOKEN")
+        self._token = token or os.environ.get("LOGHOLD_HTTP_TOKEN") or _token_in(os.environ.get("LOGHOLD_HTTP_TOKEN_FILE"))
         self._timeout = timeout
 
     def stream(self, name: str) -> Stream:
@@ -270,17 +286,19 @@ class Stream:
 
         If the server has `--keys`, `key` or LOGHOLD_CATALOG_KEY is "ACCESS_KEY:SECRET".
         """
+        listing, key = self._hold._json("GET", "streams", {}), key or os.environ.get("LOGHOLD_CATALOG_KEY")
+        if listing["needs_key"] and not key:
+            raise ValueError("the catalog needs one of the daemon's --keys: give ACCESS_KEY:SECRET as `key`, or in LOGHOLD_CATALOG_KEY")
         import polars
         from pyiceberg.catalog.rest import RestCatalog
 
         name = self._hold._json("GET", self._path, {})["table"]
-        engines = urllib.parse.urlsplit(self._hold._json("GET", "streams", {})["engines"])
+        engines = urllib.parse.urlsplit(listing["engines"])
         if engines.hostname in ("0.0.0.0", "::"):
             # The catalog listens on all addresses of the server's machine.
             host = self._hold._url.hostname or ""
             engines = engines._replace(netloc=f"[{host}]:{engines.port}" if ":" in host else f"{host}:{engines.port}")
         uri = engines.geturl().rstrip("/")
-        key = key or os.environ.get("LOGHOLD_CATALOG_KEY")
         access = {"credential": key, "oauth2-server-uri": f"{uri}/v1/oauth/tokens"} if key else {}
         table = RestCatalog("loghold", uri=uri, **access).load_table(name)
         return polars.scan_iceberg(table, storage_options=dict(table.io.properties))

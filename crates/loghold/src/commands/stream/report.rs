@@ -15,6 +15,7 @@ pub(super) struct Listing {
     pub(super) namespace: String,
     /// The URL of the catalog.
     pub(super) engines: String,
+    pub(super) needs_key: bool,
     pub(super) data_dirs: Vec<std::path::PathBuf>,
     pub(super) streams: Vec<Whole<Row>>,
 }

@@ -25,10 +25,14 @@ const KEY_VARIABLE: &str = "LOGHOLD_CATALOG_KEY";
 
 pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(&arguments.server, settings)?;
-    let Listing { namespace, engines, .. } = runtime()?.block_on(client.get(&[]))?;
+    let Listing { namespace, engines, needs_key, .. } = runtime()?.block_on(client.get(&[]))?;
     let catalog = reachable(&engines, &client.server).ok_or_else(|| client.foreign("it names no catalog"))?;
     expect_extensions()?;
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
+    if needs_key && !has_key {
+        let hint = format!("put one of the daemon's --keys into {KEY_VARIABLE}, as ACCESS_KEY:SECRET");
+        return Err(Failure::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint));
+    }
     let access = if has_key { with_key(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
     let setup = format!(
         "LOAD httpfs; LOAD avro; LOAD iceberg; ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",

@@ -23,6 +23,8 @@ pub(super) struct StreamsReport {
     namespace: String,
     /// The address of the Iceberg catalog.
     engines: Option<String>,
+    /// Whether that catalog asks for one of the daemon's `--keys`.
+    needs_key: bool,
     /// The directories of the hold, by which `loghold status` reaches the daemon.
     data_dirs: Vec<String>,
     streams: Vec<StreamRow>,
@@ -151,7 +153,8 @@ pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Probl
     let engines = call.now.engines.address.map(|address| format!("{scheme}://{address}"));
     let data_dirs = call.now.chosen.settings.data_dirs().iter().flat_map(std::path::absolute);
     let data_dirs = data_dirs.map(|dir| dir.display().to_string()).collect();
-    Ok(Json(StreamsReport { namespace, engines, data_dirs, streams }))
+    let needs_key = call.now.chosen.arguments.keys.is_some();
+    Ok(Json(StreamsReport { namespace, engines, needs_key, data_dirs, streams }))
 }
 
 pub(super) async fn show(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
