@@ -7,6 +7,8 @@ import pathlib
 import re
 import resource
 import shutil
+import subprocess
+import sys
 import threading
 import time
 import typing
@@ -15,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pyiceberg.catalog import Catalog, load_catalog
 
-from hold import number_of, until
+from hold import RUN_SECONDS_MAX, number_of, until
 from servers import Moto, free_port
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401
 from test_away import mounted
@@ -24,14 +26,23 @@ FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/str
 STREAMS = number_of("LOGHOLD_STREAMS", 150)
 STORE = ("--store", "s3://shared/tables")
 
+READ_COLUMN = """
+import json, sys
+from pyiceberg.catalog import load_catalog
+uri, table, name = sys.argv[1:]
+rows = load_catalog("loghold", type="rest", uri=uri).load_table(table).scan().to_arrow().sort_by("_record")
+print(json.dumps(rows[name].to_pylist()))
+"""
+
 
 def catalog(daemon: Daemon) -> Catalog:
     return load_catalog("loghold", type="rest", uri=daemon.ask("/v1/streams")["engines"])
 
 
 def column(daemon: Daemon, table: str, name: str) -> list[typing.Any]:
-    rows = catalog(daemon).load_table(table).scan().to_arrow().sort_by("_record")
-    return list(rows[name].to_pylist())
+    """Reads it in a process of its own, because the threads of an engine stay in the network in which they began."""
+    command = [sys.executable, "-c", READ_COLUMN, daemon.ask("/v1/streams")["engines"], table, name]
+    return list(json.loads(subprocess.check_output(command, env=daemon.environment, timeout=RUN_SECONDS_MAX)))
 
 
 def send(daemon: Daemon, stream: str, *numbers: float, status: int = 201) -> typing.Any:
