@@ -31,7 +31,7 @@ const WITH_DATA_DIR: [&str; 15] = [
 /// What asks a store of sealed chunks.
 const WITH_STORE: [&str; 7] = ["seal", "read", "find", "store", "fleet", "serve", "config"];
 
-/// What asks a daemon over HTTP.
+/// The commands that send HTTP requests to a daemon.
 const WITH_SERVER: [&str; 5] = ["append", "sql", "tail", "streams", "stream"];
 
 /// What prints no results.

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use quantity::parse_duration;
 use url::Url;
 
-/// Where `loghold serve DIR` listens unless it is told otherwise.
+/// The default address of `loghold serve DIR`.
 pub(crate) const SERVER: &str = "http://127.0.0.1:9700";
 
 const SERVER_HEADING: &str = "Server options";
