@@ -1,5 +1,6 @@
 """`loghold serve DIR` in a network with loopback only, and the commands that ask it."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -65,6 +66,15 @@ class Daemon(Operator):
     def file(self, name: str, content: bytes) -> pathlib.Path:
         (self.place / name).write_bytes(content)
         return self.place / name
+
+    def entries(self, folder: str = "data") -> dict[pathlib.Path, os.stat_result]:
+        """Returns everything below a folder. The daemon may remove an entry meanwhile, and then it is left out."""
+        found = {}
+        for directory, folders, files in os.walk(self.place / folder):
+            for path in (pathlib.Path(directory, name) for name in folders + files):
+                with contextlib.suppress(FileNotFoundError):
+                    found[path] = path.lstat()
+        return found
 
     def give_extensions(self) -> None:
         """Puts the packaged extensions where DuckDB would have installed them."""

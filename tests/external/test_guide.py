@@ -18,9 +18,9 @@ ROOT = pathlib.Path(__file__).parents[2]
 FENCES = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.DOTALL | re.MULTILINE)
 NEXT_FENCE = "<<< the next fence >>>"
 
-# A reader who has started a daemon waits until it has printed that it runs, and stops it at the end.
+# A reader who has started a daemon waits until it has printed that it runs, and at the end waits until it has stopped.
 READER = """
-trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
+trap 'kill $(jobs -p) 2> /dev/null || true; wait' EXIT
 daemons=0
 await_daemon() {
     daemons=$((daemons + 1))

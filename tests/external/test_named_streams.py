@@ -132,7 +132,7 @@ def test_a_removed_stream_leaves_no_file_and_its_name_begins_anew(idle: Daemon) 
     idle.run(*follow)
     assert column(idle, "default.orders", "n") == [1, 2]
     idle.ask("/v1/streams/orders", method="DELETE")
-    assert not list((idle.place / "data").rglob("orders")) and catalog(idle).list_tables("default") == [("default", "other")]
+    assert all(path.name != "orders" for path in idle.entries()) and catalog(idle).list_tables("default") == [("default", "other")]
     idle.post("orders", b'{"n":"text"}')
     assert column(idle, "default.orders", "n") == ["text"]
     sealed(idle)
@@ -142,7 +142,7 @@ def test_a_removed_stream_leaves_no_file_and_its_name_begins_anew(idle: Daemon) 
     idle.kill()
     (idle.place / "data/streams/other").rename(idle.place / "data/removed/other")
     idle.serve()
-    until(lambda: not list((idle.place / "data").rglob("other")), "the removal is finished")
+    until(lambda: all(path.name != "other" for path in idle.entries()), "the removal is finished")
 
 
 def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_of_all(idle: Daemon) -> None:
@@ -254,7 +254,7 @@ def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) ->
     def expect_little(process: int) -> None:
         status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{process}/status").read_text().splitlines())
         memory = (int(status["RssAnon"].split()[0]) << 10) + mapped_bytes(process, idle.place / "data/streams")
-        disk = sum(path.stat().st_blocks * 512 for path in (idle.place / "data").rglob("*"))
+        disk = sum(entry.st_blocks * 512 for entry in idle.entries().values())
         print(f"{STREAMS} streams: {memory >> 20} MiB of memory, {disk >> 20} MiB of disk, {len(os.listdir(f'/proc/{process}/fd'))} handles")
         assert memory <= (64 << 20) + (192 << 20) * STREAMS // 1000 and disk <= (1 << 30) * STREAMS // 1000
 
