@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod check;
+mod erasure;
 pub(crate) mod import;
 pub(crate) mod repair;
 pub(crate) mod retention;

@@ -65,6 +65,8 @@ struct Stock {
     has_unsynced_dir: bool,
     /// The numbers of files that are no longer needed.
     retired: Vec<u64>,
+    /// No file is kept to be used again.
+    never_reuses: bool,
     /// The error of a directory that could not be synced, perhaps in a job for which no caller waited. Names
     /// in it may never become durable, and a second sync that succeeds proves nothing. No more files are
     /// handed out after this.
@@ -123,6 +125,26 @@ impl SegmentPool {
     /// Closes the prepared file. It is opened again when it is taken.
     pub(crate) fn rest(&self) {
         self.stock(|stock| stock.spare.iter_mut().for_each(|(_, spare)| spare.rest()));
+    }
+
+    /// Keeps no file from now on. Those that were kept stay until [`SegmentPool::remove_before`].
+    pub(crate) fn never_reuse(&self) {
+        self.stock(|stock| (stock.never_reuses, stock.retired) = (true, Vec::new()));
+    }
+
+    /// Removes all data files before this one durably, the oldest first.
+    pub(crate) fn remove_before(&self, kept: u64) -> Result<(), Error> {
+        self.stock(|stock| stock.retired.clear());
+        let per_dir = u64::from(self.parameters.index_file_num_per_dir);
+        let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
+        for dir in dirs.into_iter().filter(|dir| *dir <= kept / per_dir) {
+            let path = PathBuf::from(dir.to_string());
+            let files: Vec<u64> = numbered(&self.disk, &path, Kind::File, "data.")?;
+            let numbers = files.into_iter().map(|file| file.saturating_add(dir * per_dir));
+            self.discard(&numbers.filter(|number| *number < kept).collect::<Vec<_>>())?;
+            self.sync_dir(&path)?;
+        }
+        Ok(())
     }
 
     /// Returns true if the next file is ready.
@@ -320,8 +342,9 @@ impl SegmentPool {
             let path = data_path(&self.parameters, *number);
             let Some(stat) = if_there(self.disk.stat(&path))? else { continue };
             let is_kept = self.stock(|stock| {
-                let is_kept =
-                    stat.len == self.parameters.max_size_data_file && stock.retired.len() < RETIRED_MAX;
+                let is_kept = stat.len == self.parameters.max_size_data_file
+                    && stock.retired.len() < RETIRED_MAX
+                    && !stock.never_reuses;
                 if is_kept {
                     stock.retired.push(*number);
                 }

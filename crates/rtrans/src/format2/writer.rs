@@ -67,7 +67,7 @@ pub(crate) struct Writer {
     /// The last record was written on a timeline of this writer.
     has_timeline: bool,
     segments: Arc<SegmentSet>,
-    pool: Arc<SegmentPool>,
+    pub(crate) pool: Arc<SegmentPool>,
     /// The file that is being written, or `None` before the first record.
     active: Option<Active>,
     /// The length of data files that the log has grown to.
@@ -367,6 +367,26 @@ impl Writer {
             kept = before;
         }
         self.jobs.push(BackgroundJob::Retire(gone.into_iter().rev().collect()));
+    }
+
+    /// Returns the first record of the file after the one with this record, and begins that file if there is none.
+    pub(crate) fn end_file_of(&mut self, id: u64) -> Result<u64, Error> {
+        let line = self.segments.line();
+        if let Some(later) = line.iter().find(|slot| slot.head.first > id) {
+            return Ok(later.head.first);
+        }
+        if line.last().is_some_and(|last| last.head.first < self.at.next) {
+            self.rotate(self.at.next, 0)?;
+            self.sync().map_err(Error::unclean)?;
+            self.publish();
+        }
+        Ok(self.at.next)
+    }
+
+    /// Removes the files that have only trimmed records.
+    pub(crate) fn remove_freed_files(&mut self) -> Result<(), Error> {
+        self.drop_before(self.state.first);
+        self.pool.remove_before(self.segments.line().first().map_or(0, |slot| slot.head.number))
     }
 
     /// Requests the indexes of full files that were never written to disk. Whether an existing index is right
