@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -150,6 +151,30 @@ impl Cache {
         self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
+    /// Removes all versions of the objects whose keys `is_unwanted` chooses. `store` is the name of a
+    /// [`CachedStore`](crate::CachedStore). Those who are reading an object can finish.
+    ///
+    /// This opens each file of the cache, and blocks the thread.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn remove_where(&self, store: &str, mut is_unwanted: impl FnMut(&str) -> bool) -> io::Result<()> {
+        let Shared { disk, .. } = &*self.shared;
+        let names = disk.list(Path::new(""))?.into_iter().filter_map(|found| found.name.into_string().ok());
+        for name in names.filter(|name| name.len() == NAME_LEN) {
+            let identity = match Entry::open(disk, &name) {
+                Ok(entry) => entry.identity,
+                // It is being made or removed, and has no bytes of an object.
+                Err(error) if matches!(error.kind(), NotFound | InvalidData | UnexpectedEof) => continue,
+                Err(error) => return Err(error),
+            };
+            if identity.store == store && is_unwanted(&identity.key) {
+                host::if_there(self.shared.remove(&mut self.shared.entries(), &name))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns what the cache has done, and how much it holds.
     pub fn counters(&self) -> Counters {
         Counters {
@@ -253,7 +278,7 @@ impl Shared {
     fn find_or_make(&self, identity: &Identity, name: &str) -> io::Result<Entry> {
         match Entry::open(&self.disk, name) {
             Ok(entry) if entry.identity == *identity => return Ok(entry),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == NotFound => {}
             // The entry is damaged, or a crash left it unfinished.
             _ => self.disk.remove_file(Path::new(name))?,
         }
@@ -281,16 +306,20 @@ impl Shared {
         let missing = (missing + most / 20).saturating_sub(entries.leaving_bytes());
         let others = entries.by_name.iter().filter(|(other, _)| *other != name);
         for name in victims(others, missing) {
-            if let Some(held) = entries.take(&name) {
-                if let Some(entry) = held.entry.upgrade() {
-                    entry.give_up();
-                    entries.leaving.push((held.entry, held.bytes));
-                }
-                // If the file cannot be removed, the next start finds it again.
-                let _stays = self.disk.remove_file(Path::new(&name));
-            }
+            // If the file cannot be removed, the next start finds it again.
+            let _stays = self.remove(&mut entries, &name);
         }
         lacking(&mut entries) == 0
+    }
+
+    fn remove(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
+        if let Some(held) = entries.take(name)
+            && let Some(entry) = held.entry.upgrade()
+        {
+            entry.give_up();
+            entries.leaving.push((held.entry, held.bytes));
+        }
+        self.disk.remove_file(Path::new(name))
     }
 
     /// Returns how many bytes are missing on the disk for this many more.
@@ -346,7 +375,7 @@ fn scan_entries(shared: &Shared, is_over: &AtomicBool) {
         }
         match Entry::open(&shared.disk, &name).and_then(|entry| Held::new(&entry)) {
             Ok(held) => entries.put(name, held),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(error) if error.kind() == InvalidData => {
                 let _stays = shared.disk.remove_file(Path::new(&name));
             }
             Err(_) => {}
