@@ -1,12 +1,24 @@
 //! `ManifestChain`: the manifests of a store in order. Each is checked against the one before.
+//!
+//! In a store with epochs, old manifests are removed, and a process that has stalled can win a removed number again.
+//! So a manifest counts only if, after it was read or written, the object of the next epoch is not there. Otherwise
+//! the chain begins anew with the newest epoch.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use host::Clock;
 
 use crate::checkpoint::{RUN, Run, SIZES};
+use crate::entry::{Entry, Mark};
+use crate::epoch::Epoch;
 use crate::error::Error;
-use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of};
+use crate::ledger::Ledger;
+use crate::manifest::{
+    MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
+};
 use crate::place::Created;
 use crate::store::Store;
+use crate::summary::Summary;
 
 /// The names of the manifests are listed only after this many refreshes, plus one for each sixteen manifests,
 /// so that listing costs no more than reading them did. Between two listings the next manifest is requested
@@ -16,6 +28,9 @@ const LISTED_EVERY: usize = 64;
 /// How many checkpoints are written with one manifest at most. A store that an earlier version sealed lacks
 /// many.
 const RUNS_AT_ONCE: usize = 1024;
+
+/// How often one call begins anew because another epoch has begun.
+const EPOCHS_MAX: usize = 64;
 
 /// The manifests of a store, in order. It keeps those that it has read, and continues after them.
 ///
@@ -31,14 +46,9 @@ const RUNS_AT_ONCE: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct ManifestChain {
     store: Store,
-    manifests: Vec<Manifest>,
-    /// The digest of the last manifest.
-    digest: Option<String>,
-    /// The indices in `manifests` of the sealed chunks. The others are compactions.
-    sealed: Vec<usize>,
-    /// The indices of the chunks that no other one replaces, in the order of their blocks and records. Each
-    /// begins with the record after the previous chunk.
-    live: Vec<usize>,
+    pub(crate) ledger: Ledger,
+    /// The epoch whose object the ledger began with, or 0.
+    base: u64,
     /// How many refreshes there were since the names were last listed.
     refreshes: usize,
     /// How many manifests, from the first one on, are in checkpoints.
@@ -56,15 +66,7 @@ impl ManifestChain {
 
     /// Returns the chain of a store. Nothing is read yet.
     pub fn of(store: &Store) -> ManifestChain {
-        ManifestChain {
-            store: store.clone(),
-            manifests: Vec::new(),
-            digest: None,
-            sealed: Vec::new(),
-            live: Vec::new(),
-            refreshes: 0,
-            covered: 0,
-        }
+        ManifestChain { store: store.clone(), ledger: Ledger::default(), base: 0, refreshes: 0, covered: 0 }
     }
 
     /// The store.
@@ -72,15 +74,16 @@ impl ManifestChain {
         &self.store
     }
 
-    /// Reads the new manifests, and returns all that follow this sequence number, in order; 0 for all.
+    /// Reads the new manifests, and returns all that follow this sequence number, in order; 0 for all. In a store
+    /// with epochs, some may have come and gone meanwhile: compare what you have with [`ManifestChain::live`].
     ///
     /// # Errors
     /// [`Error::Damaged`] when a manifest is missing or damaged, or does not follow the one before;
     /// [`Error::Store`].
     pub fn next_after(&mut self, sequence: u64) -> Result<Vec<Manifest>, Error> {
         self.refresh()?;
-        let known = usize::try_from(sequence).unwrap_or(usize::MAX);
-        Ok(self.manifests.get(known..).unwrap_or_default().to_vec())
+        let known = self.manifests().partition_point(|chunk| chunk.sequence <= sequence);
+        Ok(self.manifests().get(known..).unwrap_or_default().to_vec())
     }
 
     /// Reads the new manifests.
@@ -88,38 +91,64 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::next_after`]. Manifests that were read before the error stay in the chain.
     pub fn refresh(&mut self) -> Result<(), Error> {
-        if self.manifests.is_empty() {
-            self.read_checkpoints()?;
+        if self.ledger.length == 0 {
+            self.begin()?;
         }
         // The next manifest's name is known, and requesting it costs a tenth of a listing. Only a listing
         // finds gaps.
-        while self.read_next()?.is_some() {}
+        self.read_on()?;
         self.refreshes += 1;
         let is_known = self.refreshes > 1 && self.last().is_some();
-        if is_known && self.refreshes < LISTED_EVERY + self.manifests.len() / 16 {
+        if is_known && self.refreshes < LISTED_EVERY + self.manifests().len() / 16 {
             return Ok(());
         }
         self.refreshes = 1;
-        let after = self.last().map_or_else(String::new, |last| format!("{:020}.json", last.sequence));
-        for name in self.store.place().list(MANIFESTS, &after)? {
-            let Some(sequence) = sequence_of(&name) else { continue };
-            let next = self.next_sequence();
-            if sequence != next {
-                let what = format!("it is missing, and {} is there", manifest_name(sequence));
-                return Err(Error::damaged(manifest_name(next), what));
-            }
-            self.read_next()?;
-        }
+        let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.ledger.length));
+        let names = self.store.place().list(MANIFESTS, &after)?;
         // Some stores cut a listing short in a way that the client does not notice.
-        while self.read_next()?.is_some() {}
-        Ok(())
+        self.read_on()?;
+        let next = self.next_sequence();
+        match names.iter().filter_map(|name| sequence_of(name)).find(|sequence| *sequence > next) {
+            Some(later) => Err(Error::damaged(
+                manifest_name(next),
+                format!("it is missing, and {} is there", manifest_name(later)),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns false if the store has lost the last manifest that was read, or has another one there: it was removed
+    /// or restored. The chain may grow by this.
+    ///
+    /// # Errors
+    /// Those of [`ManifestChain::refresh`].
+    pub fn is_intact(&mut self) -> Result<bool, Error> {
+        let Some(digest) = &self.ledger.digest else { return Ok(true) };
+        let stored = self.store.place().get(&manifest_name(self.ledger.length), MANIFEST_BYTES_MAX)?;
+        if stored.is_some_and(|bytes| digest_of(&bytes) == *digest) {
+            return Ok(true);
+        }
+        let is_overtaken = self.epoch() > 0 && self.load_newer()?;
+        if is_overtaken {
+            self.read_on()?;
+        }
+        Ok(is_overtaken)
+    }
+
+    /// Makes a manifest the next one: sets its number, the digest before it, and the epoch in the name of its
+    /// directory. Its files have to be written after this, and again if the directory has changed.
+    pub fn link(&self, manifest: &mut Manifest) {
+        (manifest.sequence, manifest.previous) = (self.next_sequence(), self.ledger.digest.clone());
+        if let Some((plain, _)) = split_epoch(&manifest.path).filter(|_| self.epoch() > 0) {
+            manifest.path = format!("{plain}-e{}", self.epoch());
+        }
     }
 
     /// Writes a manifest, unless its sequence number is taken: the commit point of sealing. Returns true if
     /// the store has this manifest now, and false if it has another one with this number. The chain contains
     /// whichever is stored.
     ///
-    /// A published manifest stays for ever, and one that breaks a rule makes the store unreadable. So it is
+    /// A published manifest cannot be taken back, and one that breaks a rule makes the store unreadable. So it is
     /// checked before it is written, by the rules with which every reader checks it:
     ///
     /// 1. It is consistent in itself, and decodes to itself.
@@ -127,6 +156,7 @@ impl ManifestChain {
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
     /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
     /// 5. The manifest before it is still in the store. No reader would get past a hole.
+    /// 6. Its directory is one of the present epoch. A directory of an earlier one may be removed at any time.
     ///
     /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
     ///
@@ -137,40 +167,135 @@ impl ManifestChain {
     /// # Panics
     /// If the manifest decodes to another one, which is a bug in its encoding.
     pub fn publish(&mut self, manifest: &Manifest) -> Result<bool, Error> {
-        let name = manifest_name(manifest.sequence);
-        let bytes = manifest.encode();
-        assert_eq!(Manifest::decode(&name, &bytes)?, *manifest, "a manifest decodes to itself");
-        if manifest.sequence > self.next_sequence() {
+        self.publish_entry(&Entry::Chunk(Box::new(manifest.clone()), None))
+    }
+
+    /// Like [`ManifestChain::publish`]. A store with epochs gets the summary too.
+    pub fn publish_with(&mut self, manifest: &Manifest, summary: Option<&Summary>) -> Result<bool, Error> {
+        self.publish_entry(&Entry::Chunk(
+            Box::new(manifest.clone()),
+            summary.filter(|_| self.epoch() > 0).cloned(),
+        ))
+    }
+
+    /// Begins the next epoch, in which the live chunks with these ids are no part of the dataset. Returns false if
+    /// another manifest was first. Released programs refuse the store from its first epoch on.
+    ///
+    /// # Errors
+    /// Those of [`ManifestChain::publish`].
+    pub fn begin_epoch(&mut self, drops: Vec<String>, clock: &Clock) -> Result<bool, Error> {
+        let (dataset, sequence) =
+            (self.last().map(|last| last.dataset.clone()).unwrap_or_default(), self.next_sequence());
+        let mark =
+            Mark { dataset, epoch: self.epoch() + 1, drops, previous: self.ledger.digest.clone(), sequence };
+        self.finish_epoch(clock)?;
+        let is_ours = self.publish_entry(&Entry::Mark(mark))?;
+        self.finish_epoch(clock).map(|()| is_ours)
+    }
+
+    /// Writes the object of the present epoch, unless it is known to be there. The process that began the epoch may
+    /// have died before that. The chain may grow by this.
+    ///
+    /// # Errors
+    /// Those of [`ManifestChain::refresh`].
+    pub fn finish_epoch(&mut self, clock: &Clock) -> Result<(), Error> {
+        let Some(start) = (self.epoch() > self.base).then(|| self.ledger.epoch_start()).flatten() else {
+            return Ok(());
+        };
+        let number = start.number;
+        start.write(&self.store, clock)?;
+        self.read_on()?;
+        let what = format!("create epoch {number}: another writer was in the way, and has written nothing");
+        if self.base < number { Err(Error::Store { what, is_transient: true }) } else { Ok(()) }
+    }
+
+    fn publish_entry(&mut self, entry: &Entry) -> Result<bool, Error> {
+        let (sequence, bytes) = (entry.sequence(), entry.encode());
+        let (name, digest) = (manifest_name(sequence), digest_of(&bytes));
+        assert_eq!(Entry::decode(&name, &bytes)?, *entry, "a manifest decodes to itself");
+        if sequence > self.next_sequence() {
             self.refresh()?;
         }
-        if let Some(stored) = self.manifests.get(cast(manifest.sequence - 1)) {
-            return Ok(stored == manifest);
-        }
-        self.replaced(manifest).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
-        if let Some(last) = self.last()
-            && self.store.manifest(last.sequence)?.as_ref() != Some(last)
-        {
-            let what = "it was there before, and is missing or different now";
-            return Err(Error::damaged(manifest_name(last.sequence), what));
-        }
-        let put = self.store.place().put_new(&name, bytes.into());
-        // A response may have been lost, or another writer was first: the stored manifest decides.
-        match (self.read_next()?, put) {
-            (Some(stored), _) => {
-                let is_ours = stored == manifest;
-                if is_ours {
-                    self.write_checkpoints();
-                }
-                Ok(is_ours)
+        if sequence >= self.next_sequence() {
+            self.ledger.check(entry).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
+            if !self.is_intact()? {
+                let what = "it was there before, and is missing or different now";
+                return Err(Error::damaged(manifest_name(sequence - 1), what));
             }
-            (None, Err(error)) => Err(error),
-            (None, Ok(Created::Now)) => Err(Error::damaged(name, "it was written, and is not there")),
+        }
+        let is_free = sequence == self.next_sequence();
+        if is_free {
+            self.put(&name, bytes)?;
+        }
+        let is_ours = match entry {
+            Entry::Chunk(manifest, _) => self.numbered(sequence) == Some(manifest),
+            Entry::Mark(_) => self.ledger.start.as_ref().is_some_and(|start| start.digest == digest),
+        };
+        if is_free && is_ours && self.epoch() == 0 {
+            self.write_checkpoints();
+        }
+        Ok(is_ours)
+    }
+
+    /// Tries to write the next manifest, and reads whichever is stored.
+    fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
+        let (known, put) = (self.ledger.length, self.store.place().put_new(name, bytes.into()));
+        // A response may have been lost, or another writer was first: the stored manifest decides.
+        if self.epoch() == 0 { self.read_next().map(drop) } else { self.read_on() }?;
+        match put {
+            _ if self.ledger.length > known => Ok(()),
+            Err(error) => Err(error),
+            Ok(Created::Now) => Err(Error::damaged(name, "it was written, and is not there")),
             // A store may tell each of two simultaneous writers that the other one was first.
-            (None, Ok(Created::Before)) => {
+            Ok(Created::Before) => {
                 let what = format!("create {name}: another writer was in the way, and has written nothing");
                 Err(Error::Store { what, is_transient: true })
             }
         }
+    }
+
+    /// Begins with the newest epoch, or else with the checkpoints.
+    fn begin(&mut self) -> Result<(), Error> {
+        match Epoch::hint(&self.store)? {
+            Some(recent) if self.load_after(recent - 1)? => Ok(()),
+            _ => self.read_checkpoints(),
+        }
+    }
+
+    /// Begins anew with the newest epoch, if that is not the one that the chain began with. Returns whether it did.
+    fn load_newer(&mut self) -> Result<bool, Error> {
+        // A backup may have marks whose objects were written after it had copied `epochs/`.
+        Ok(self.load_after(self.base)?
+            || (self.epoch() > self.base + 1 && self.load_after(self.epoch() - 1)?))
+    }
+
+    /// Begins anew with the newest epoch, if there is a later one than this. Returns whether there was.
+    fn load_after(&mut self, known: u64) -> Result<bool, Error> {
+        let Some(epoch) = Epoch::newest(&self.store, known)? else { return Ok(false) };
+        (self.base, self.ledger) = (epoch.number, Ledger::at(epoch));
+        Ok(true)
+    }
+
+    /// Reads manifests until the next one is not there.
+    fn read_on(&mut self) -> Result<(), Error> {
+        // The first mark and the manifests before it are never removed, so they count at once.
+        while self.epoch() == 0 {
+            if !self.read_next()? {
+                return Ok(());
+            }
+        }
+        for _ in 0..EPOCHS_MAX {
+            let mut read = Vec::new();
+            for name in (self.next_sequence()..).map(manifest_name) {
+                let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { break };
+                read.push(bytes);
+            }
+            if !self.load_newer()? {
+                return read.iter().try_for_each(|bytes| self.take(bytes));
+            }
+        }
+        let what = "reading the manifests: new epochs began all the time".to_owned();
+        Err(Error::Store { what, is_transient: true })
     }
 
     /// Reads the manifests that are in checkpoints. Each is checked like one that is read by itself.
@@ -185,13 +310,12 @@ impl ManifestChain {
             }
             let Some(found) = found else { return Ok(()) };
             for line in found.split_inclusive(|byte| *byte == b'\n') {
-                let name = manifest_name(self.next_sequence());
-                if self.take(&name, line).is_err() {
+                if self.take(line).is_err() {
                     // If the manifest itself is wrong, reading it by itself reports the error.
                     return Ok(());
                 }
             }
-            let read = self.manifests.len() as u64;
+            let read = self.ledger.length;
             if read == self.covered || !read.is_multiple_of(RUN) {
                 return Ok(());
             }
@@ -200,14 +324,14 @@ impl ManifestChain {
     }
 
     /// Writes the checkpoints that are due. They only save time, so a failed one is left for a later
-    /// manifest.
+    /// manifest. They end with the first epoch.
     fn write_checkpoints(&mut self) {
-        let count = self.manifests.len() as u64;
+        let count = self.ledger.length;
         for end in (self.covered + RUN..=count).step_by(cast(RUN)).take(RUNS_AT_ONCE) {
             // The longest is written first: if the last short one is there, so are the longer ones that end
             // with it.
             for size in SIZES.into_iter().rev().filter(|size| end.is_multiple_of(*size)) {
-                let manifests = self.manifests.get(cast(end - size)..cast(end)).unwrap_or_default();
+                let manifests = self.manifests().get(cast(end - size)..cast(end)).unwrap_or_default();
                 let bytes = manifests.iter().flat_map(Manifest::encode).collect();
                 if (Run { size, end }).write(&self.store, bytes).is_err() {
                     return;
@@ -217,142 +341,95 @@ impl ManifestChain {
         }
     }
 
-    /// Reads the next manifest from its own object, if it exists.
-    fn read_next(&mut self) -> Result<Option<&Manifest>, Error> {
+    /// Reads the next manifest from its own object, and returns whether it exists.
+    fn read_next(&mut self) -> Result<bool, Error> {
+        let bytes = self.store.place().get(&manifest_name(self.next_sequence()), MANIFEST_BYTES_MAX)?;
+        bytes.map_or(Ok(false), |bytes| self.take(&bytes).map(|()| true))
+    }
+
+    /// Checks the next manifest, and adds it to the chain.
+    fn take(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let name = manifest_name(self.next_sequence());
-        let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { return Ok(None) };
-        self.take(&name, &bytes).map(Some)
+        self.ledger
+            .take(Entry::decode(&name, bytes)?, digest_of(bytes))
+            .map_err(|flaw| Error::damaged(name, flaw))
     }
 
-    /// Checks a manifest that was read, and adds it to the chain.
-    fn take(&mut self, name: &str, bytes: &[u8]) -> Result<&Manifest, Error> {
-        let manifest = Manifest::decode(name, bytes)?;
-        let place = self.manifests.len();
-        let replaced = self.replaced(&manifest).map_err(|flaw| Error::damaged(name, flaw))?;
-        if manifest.replaces.is_empty() {
-            self.sealed.push(place);
-        }
-        self.live.splice(replaced, [place]);
-        self.digest = Some(digest_of(bytes));
-        self.manifests.push(manifest);
-        self.manifests.last().ok_or_else(|| Error::damaged(MANIFESTS, "empty"))
-    }
-
-    /// Returns all manifests that were read, in order.
+    /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because
+    /// the chain forgets the chunks that were dead when an epoch began.
     pub fn manifests(&self) -> &[Manifest] {
-        &self.manifests
+        &self.ledger.manifests
     }
 
     /// Returns the last manifest that was read.
     pub fn last(&self) -> Option<&Manifest> {
-        self.manifests.last()
+        self.ledger.manifests.last()
     }
 
     /// Returns the last sealed chunk. Everything up to its last record is sealed.
     pub fn head(&self) -> Option<&Manifest> {
-        // A compaction contains old records only, so it is never the head, even if its manifest is the last.
-        self.manifests.get(*self.sealed.last()?)
+        self.ledger.head()
     }
 
-    /// Returns how many chunks were sealed, without compactions.
+    /// Returns how many chunks were sealed, without compactions. A store with epochs counts anew in each.
     pub fn sealed_len(&self) -> usize {
-        self.sealed.len()
+        self.ledger.sealed.len()
     }
 
     /// Returns a sealed chunk by its number, counted from 0 without compactions.
     pub fn sealed(&self, number: usize) -> Option<&Manifest> {
-        self.manifests.get(*self.sealed.get(number)?)
+        self.ledger.manifests.get(*self.ledger.sealed.get(number)?)
     }
 
     /// Returns the sequence number of the next manifest.
     pub fn next_sequence(&self) -> u64 {
-        self.last().map_or(1, |last| last.sequence.saturating_add(1))
+        self.ledger.length.saturating_add(1)
     }
 
     /// Returns the chunks that make up the dataset now, in the order of their blocks: those that no other
-    /// chunk replaces.
+    /// chunk replaces, and that no epoch has dropped.
     pub fn live(&self) -> Vec<&Manifest> {
-        self.live.iter().filter_map(|place| self.manifests.get(*place)).collect()
+        self.ledger.live.iter().filter_map(|place| self.ledger.manifests.get(*place)).collect()
     }
 
     /// Returns the last of the [live](Self::live) chunks.
     pub fn last_live(&self) -> Option<&Manifest> {
-        self.manifests.get(*self.live.last()?)
+        self.ledger.manifests.get(*self.ledger.live.last()?)
     }
 
     /// Returns the first of the [live](Self::live) chunks that ends at or after both this record and this
     /// block.
     pub fn live_from(&self, transid: u64, block: u64) -> Option<&Manifest> {
         let is_before = |place: &usize| {
-            let chunk = self.manifests.get(*place);
+            let chunk = self.ledger.manifests.get(*place);
             chunk.is_some_and(|chunk| chunk.last_transid < transid || chunk.last_block < block)
         };
-        self.manifests.get(*self.live.get(self.live.partition_point(is_before))?)
+        self.ledger.manifests.get(*self.ledger.live.get(self.ledger.live.partition_point(is_before))?)
     }
 
-    /// Returns true if no other chunk has replaced this one.
+    /// Returns true if this chunk is one of the [live](Self::live) ones.
     pub fn is_live(&self, chunk: &Manifest) -> bool {
         self.live_from(chunk.first_transid, 0).is_some_and(|live| live.chunk == chunk.chunk)
     }
 
-    /// Returns true if a manifest would come next, but that it is a compaction of chunks of which some are
-    /// replaced already.
-    pub(crate) fn has_lost_race(&self, manifest: &Manifest) -> bool {
-        let replaced: BTreeSet<&String> = self.manifests.iter().flat_map(|known| &known.replaces).collect();
-        manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced.contains(id))
+    /// Returns the chunk whose manifest has this number, if it is among [those that were read](Self::manifests).
+    pub fn numbered(&self, sequence: u64) -> Option<&Manifest> {
+        self.ledger.numbered(sequence)
     }
 
-    /// Returns the range of `live` that a manifest replaces, or what is wrong with the manifest.
-    fn replaced(&self, manifest: &Manifest) -> Result<std::ops::Range<usize>, String> {
-        let next = self.next_sequence();
-        if manifest.sequence != next {
-            return Err(format!("its sequence number is {}, and {next} comes next", manifest.sequence));
-        }
-        if manifest.previous != self.digest {
-            let before = manifest_name(next - 1);
-            return Err(format!("it does not follow {before}: one of the two was replaced"));
-        }
-        if let Some(last) = self.last().filter(|last| last.dataset != manifest.dataset) {
-            return Err(format!(
-                "it is of the dataset {:?}, the others of {:?}",
-                manifest.dataset, last.dataset
-            ));
-        }
-        if let Some(last) = self.last().filter(|last| last.version != manifest.version) {
-            return Err(format!("it has version {}, and the others have {}", manifest.version, last.version));
-        }
-        if !manifest.replaces.is_empty() {
-            return self
-                .compacted(manifest)
-                .ok_or_else(|| "it does not hold exactly what it replaces".to_owned());
-        }
-        let is_after = |head: &Manifest| {
-            manifest.first_transid == head.last_transid.saturating_add(1)
-                && manifest.first_block > head.last_block
-        };
-        match self.head() {
-            Some(head) if !is_after(head) => {
-                Err(format!("it does not begin after record {}", head.last_transid))
-            }
-            _ => Ok(self.live.len()..self.live.len()),
-        }
+    /// Returns what the manifest of a chunk says about its rows.
+    pub fn summary(&self, chunk: &Manifest) -> Option<&Arc<Summary>> {
+        self.ledger.summaries.get(&chunk.path)
     }
 
-    /// Returns the range of `live` that a compaction replaces. `None` unless it covers exactly the records
-    /// of these chunks.
-    fn compacted(&self, manifest: &Manifest) -> Option<std::ops::Range<usize>> {
-        let chunk = |place: &usize| self.manifests.get(*place);
-        let is_before =
-            |place: &usize| chunk(place).is_some_and(|chunk| chunk.first_block < manifest.first_block);
-        let begin = self.live.partition_point(is_before);
-        let places = begin..begin.checked_add(manifest.replaces.len())?;
-        let replaced: Vec<&Manifest> = self.live.get(places.clone())?.iter().filter_map(chunk).collect();
-        let named: BTreeSet<&String> = manifest.replaces.iter().collect();
-        let (first, last) = (replaced.first()?, replaced.last()?);
-        let is_whole = replaced.iter().all(|chunk| named.contains(&chunk.chunk))
-            && (first.first_block, first.first_transid) == (manifest.first_block, manifest.first_transid)
-            && (last.last_block, last.last_transid) == (manifest.last_block, manifest.last_transid);
-        is_whole.then_some(places)
+    /// Returns the number of the present epoch, or 0 in a store without epochs.
+    pub fn epoch(&self) -> u64 {
+        self.ledger.epoch()
+    }
+
+    /// Returns the sequence number of the mark that began the present epoch, or 0.
+    pub fn mark(&self) -> u64 {
+        self.ledger.start.as_ref().map_or(0, |start| start.mark)
     }
 }
 
@@ -362,174 +439,4 @@ fn cast(count: u64) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::sync::{Arc, Mutex};
-
-    use bytes::Bytes;
-
-    use super::*;
-    use crate::manifest::tests::manifest;
-    use crate::place::Place;
-
-    /// A store in memory that counts the requests.
-    #[derive(Debug, Default)]
-    struct Counted {
-        objects: Mutex<BTreeMap<String, Bytes>>,
-        requests: AtomicUsize,
-    }
-
-    impl Counted {
-        fn asked(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Bytes>> {
-            self.requests.fetch_add(1, Ordering::Relaxed);
-            self.objects.lock().unwrap()
-        }
-    }
-
-    impl Place for Counted {
-        fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-            self.asked().insert(name.to_owned(), bytes);
-            Ok(())
-        }
-
-        fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-            let mut objects = self.asked();
-            let is_there = objects.contains_key(name);
-            objects.entry(name.to_owned()).or_insert(bytes);
-            Ok(if is_there { Created::Before } else { Created::Now })
-        }
-
-        fn get(&self, name: &str, _: u64) -> Result<Option<Bytes>, Error> {
-            Ok(self.asked().get(name).cloned())
-        }
-
-        fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
-            let names = self.asked();
-            let names = names.keys().filter_map(|name| name.strip_prefix(directory)?.strip_prefix('/'));
-            Ok(names.filter(|name| *name > after).map(str::to_owned).collect())
-        }
-
-        fn remove(&self, name: &str) -> Result<(), Error> {
-            self.asked().remove(name);
-            Ok(())
-        }
-    }
-
-    /// Returns how many manifests a new reader finds, and how many requests it makes.
-    fn read(store: &Store, place: &Counted) -> (usize, usize) {
-        place.requests.store(0, Ordering::Relaxed);
-        let mut chain = ManifestChain::of(store);
-        chain.refresh().unwrap();
-        (chain.manifests().len(), place.requests.load(Ordering::Relaxed))
-    }
-
-    #[test]
-    fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
-        let place = Arc::new(Counted::default());
-        let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
-        let mut chain = ManifestChain::of(&store);
-        let seal = |chain: &mut ManifestChain, count: u64| {
-            for _ in 0..count {
-                let first = chain.manifests().len() as u64 * 2;
-                let next = manifest(chain.last(), first, first + 1);
-                let next = Manifest { first_transid: first + 1, last_transid: first + 2, ..next };
-                assert!(chain.publish(&next).unwrap());
-            }
-        };
-        seal(&mut chain, 4096 + 2 * 64 + 5);
-        // The requests: checkpoints of 16, 256 and 4,096 manifests from the first on; one of 16, and a
-        // missing one of 256; seven of 16, and a missing one; five manifests, and a missing one; a listing,
-        // and the next manifest.
-        assert_eq!(read(&store, &place), (4229, 3 + 2 + 7 + 1 + 6 + 2));
-
-        let some = |numbers: &[u64]| {
-            place.requests.store(0, Ordering::Relaxed);
-            let mut read = Vec::new();
-            let missing = store.some_manifests(numbers, &mut |manifest| read.push(manifest)).unwrap();
-            for manifest in &read {
-                assert_eq!(Some(manifest), chain.manifests().get(cast(manifest.sequence) - 1));
-            }
-            (read.len(), missing, place.requests.load(Ordering::Relaxed))
-        };
-        assert_eq!(some(&[5, 4000, 4229]), (3, None, 3));
-        assert_eq!(some(&[5, 6, 4000, 4230, 4231]), (3, Some(4230), 1 + 1 + 2));
-        let all: Vec<u64> = (1..=4229).collect();
-        // A checkpoint of 4,096; a missing one of 256; eight of 16, and a missing one; five manifests.
-        assert_eq!(some(&all), (4229, None, 1 + 1 + 8 + 1 + 5));
-        let mut count = 0;
-        store.each_manifest(&mut |_| count += 1).unwrap();
-        assert_eq!(count, 4229);
-
-        let names: Vec<String> =
-            place.asked().keys().filter(|name| name.starts_with("checkpoints")).cloned().collect();
-        assert_eq!(names.len(), 264 + 16 + 1);
-        for name in &names {
-            place.put(name, "damaged".into()).unwrap();
-        }
-        assert_eq!(read(&store, &place).0, 4229);
-        assert_eq!(some(&all).0, 4229);
-        for name in &names {
-            place.remove(name).unwrap();
-        }
-        // As if an earlier version had sealed the store. The next sealer writes the missing checkpoints.
-        let mut late = ManifestChain::of(&store);
-        late.refresh().unwrap();
-        assert_eq!(read(&store, &place).0, 4229);
-        seal(&mut late, 1);
-        assert_eq!(read(&store, &place), (4230, 3 + 2 + 7 + 1 + 7 + 2));
-    }
-
-    #[test]
-    fn the_place_of_a_chunk_is_found_through_compactions() {
-        let store = Store::of("memory://", Arc::new(Counted::default()));
-        let mut chain = ManifestChain::of(&store);
-        for first in [0, 10, 20, 30] {
-            let next = manifest(chain.last(), first, first + 9);
-            chain.publish(&Manifest { first_transid: first + 1, last_transid: first + 10, ..next }).unwrap();
-        }
-        let [one, two] = [1, 2].map(|place| chain.manifests()[place].clone());
-        let both = manifest(chain.last(), 10, 29);
-        let replaces = vec![one.chunk.clone(), two.chunk.clone()];
-        let both = Manifest { first_transid: 11, last_transid: 30, replaces, ..both };
-        let part = Manifest { last_transid: 29, ..both.clone() };
-        assert!(chain.compacted(&part).is_none(), "it does not hold all of them");
-        assert!(chain.publish(&both).unwrap());
-        let blocks = |chunk: Option<&Manifest>| chunk.map(|chunk| (chunk.first_block, chunk.last_block));
-        assert_eq!(chain.live().into_iter().map(|chunk| chunk.first_block).collect::<Vec<_>>(), [0, 10, 30]);
-        assert_eq!(blocks(chain.live_from(12, 0)), Some((10, 29)));
-        assert_eq!(blocks(chain.live_from(1, 30)), Some((30, 39)));
-        assert_eq!(blocks(chain.live_from(41, 0)), None);
-        assert_eq!((chain.sealed_len(), blocks(chain.head())), (4, Some((30, 39))));
-        let again = Manifest { sequence: 6, previous: chain.last().map(Manifest::digest), ..both };
-        assert!(chain.publish(&again).is_err());
-        assert_eq!(ManifestChain::of(&store).next_after(0).unwrap().len(), 5, "a new reader still opens it");
-    }
-
-    #[test]
-    fn a_manifest_that_breaks_a_rule_is_never_written() {
-        let store = Store::of("memory://", Arc::new(Counted::default()));
-        let mut chain = ManifestChain::of(&store);
-        let first = manifest(None, 0, 9);
-        assert!(chain.publish(&first).unwrap());
-        let good = manifest(Some(&first), 10, 19);
-        let changes: [fn(&mut Manifest); 7] = [
-            |m| m.version = 2,
-            |m| m.sequence = 3,
-            |m| m.previous = Some("0".repeat(64)),
-            |m| m.dataset = "other".to_owned(),
-            |m| m.first_transid += 1,
-            |m| m.first_block -= 1,
-            |m| m.replaces = vec!["0".repeat(64)],
-        ];
-        for (number, change) in changes.into_iter().enumerate() {
-            let mut bad = good.clone();
-            change(&mut bad);
-            bad.chunk = bad.computed_id().unwrap().to_hex();
-            assert!(matches!(chain.publish(&bad), Err(Error::Damaged { .. })), "change {number}");
-            assert_eq!(store.place().list(MANIFESTS, "").unwrap().len(), 1, "change {number}");
-        }
-        assert!(chain.publish(&first).unwrap() && !chain.publish(&manifest(None, 0, 8)).unwrap());
-        assert!(chain.publish(&good).unwrap());
-    }
-}
+mod tests;

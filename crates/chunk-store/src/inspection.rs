@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use crate::chain::ManifestChain;
+use crate::entry::Entry;
 use crate::error::Error;
 use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, manifest_name, sequence_of};
 use crate::origin::Origin;
@@ -48,6 +49,11 @@ impl Problems {
         self.found
     }
 
+    /// Keeps only the problems of objects for which `counts` is true.
+    pub fn retain(&mut self, counts: impl Fn(&str) -> bool) {
+        self.found.retain(|problem| counts(&problem.name));
+    }
+
     fn add(&mut self, name: String, what: String) {
         drop(self.note::<()>(Err(Error::damaged(name, what))));
     }
@@ -74,9 +80,11 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     let mut chain = ManifestChain::of(store);
     let refreshed = chain.refresh();
     let first_bad = chain.next_sequence();
-    let listed = names.iter().filter_map(|name| sequence_of(name));
-    let numbers: BTreeSet<u64> = listed.chain(1..first_bad).collect();
-    let (mut later, mut before) = (Vec::new(), 0);
+    // What came before the present epoch may be gone.
+    let first = chain.mark().max(1);
+    let listed = names.iter().filter_map(|name| sequence_of(name)).filter(|number| *number >= first);
+    let numbers: BTreeSet<u64> = listed.chain(first..first_bad).collect();
+    let (mut later, mut before) = (Vec::new(), first - 1);
     for number in numbers {
         if number > before + 1 {
             let more = number - before - 2;
@@ -84,14 +92,18 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
             problems.add(manifest_name(before + 1), format!("it is missing{more}"));
         }
         before = number;
-        let in_chain =
-            usize::try_from(number).ok().and_then(|number| chain.manifests().get(number.checked_sub(1)?));
-        match (problems.note(store.manifest(number))?, in_chain) {
-            (Some(None), _) => problems.add(manifest_name(number), "it is missing".to_owned()),
-            (Some(Some(stored)), Some(known)) if stored != *known => {
-                problems.add(manifest_name(number), "it differs from its copy in checkpoints/".to_owned());
+        let name = manifest_name(number);
+        let stored = store.place().get(&name, MANIFEST_BYTES_MAX);
+        let stored = stored.and_then(|bytes| bytes.map(|bytes| Entry::decode(&name, &bytes)).transpose());
+        match (problems.note(stored)?, chain.numbered(number)) {
+            (Some(None), _) => problems.add(name, "it is missing".to_owned()),
+            (Some(Some(stored)), _) if stored.sequence() != number => {
+                problems.add(name, format!("it says that it is manifest {}", stored.sequence()));
             }
-            (Some(Some(stored)), None) if number > first_bad => later.push(stored),
+            (Some(Some(Entry::Chunk(stored, _))), Some(known)) if *stored != *known => {
+                problems.add(name, "it differs from its copy in checkpoints/".to_owned());
+            }
+            (Some(Some(Entry::Chunk(stored, _))), None) if number > first_bad => later.push(*stored),
             _ => {}
         }
     }
@@ -127,7 +139,7 @@ pub fn repair(store: &Store, begun: Begun) -> Result<Option<String>, Error> {
         whole => return whole.map(|()| None),
     };
     let sequence = chain.next_sequence();
-    let lost_race = store.manifest(sequence)?.filter(|manifest| chain.has_lost_race(manifest));
+    let lost_race = store.manifest(sequence)?.filter(|manifest| chain.ledger.has_lost_race(manifest));
     let after = store.place().list(MANIFESTS, &format!("{sequence:020}.json"))?;
     let is_last = !after.iter().any(|name| sequence_of(name).is_some());
     let Some(manifest) = lost_race.filter(|_| is_last) else { return Err(damage) };

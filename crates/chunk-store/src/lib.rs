@@ -6,10 +6,12 @@
 //! | [`Place`] | the operations that a store needs; implement it to bring your own |
 //! | [`Copies`] | copies of sealed files that are closer than the store |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and what each contains |
+//! | [`Summary`] | what a manifest says about the rows of its chunk |
+//! | [`Epoch`] | a state of the chain before which everything dead can be removed |
 //! | [`ChunkId`] | the digest of a chunk's content |
 //! | [`Origin`], [`compare_log`] | whether a log is the one that was sealed into the store |
 //! | [`Role`], [`register`] | the parts that read that log |
-//! | [`inspect`], [`repair`] | what is wrong with the manifests of a store |
+//! | [`inspect`], [`repair`], [`Salvage`] | what is wrong with the manifests of a store, and what is left of them |
 //! | [`Error`] | what can go wrong |
 //!
 //! ```
@@ -24,27 +26,36 @@
 mod chain;
 mod checkpoint;
 mod disk_place;
+mod entry;
+mod epoch;
 mod error;
 mod folder_place;
 mod history;
 mod inspection;
+mod ledger;
 mod manifest;
 mod note;
 mod origin;
 mod place;
 mod remote_place;
+mod removal;
 mod roles;
+mod salvage;
 mod same_log;
 mod store;
+mod summary;
 
 pub use chain::ManifestChain;
+pub use epoch::Epoch;
 pub use error::{Error, Halt};
 pub use inspection::{Begun, Inspection, Problem, Problems, inspect, repair};
-pub use manifest::{ChunkId, FileEntry, FileKind, Manifest};
+pub use manifest::{ChunkId, FileEntry, FileKind, Manifest, chunk_folder};
 /// The library whose clients [`Store::of_client`] takes.
 pub use object_store;
 pub use origin::{Join, Origin};
 pub use place::{Copies, Created, Dated, Place};
 pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
+pub use salvage::Salvage;
 pub use same_log::{compare_log, record_digest};
 pub use store::{Checked, Reach, Store, missing_dir};
+pub use summary::{ColumnRange, Summary};

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::entry::Entry;
 use crate::error::Error;
 
 /// The directory of manifests in a store.
 pub(crate) const MANIFESTS: &str = "manifests";
+/// The directory of chunks in Loghold's layout.
+pub(crate) const CHUNKS: &str = "chunks";
 /// Large enough for a chunk with many small gaps, and small enough that a foreign object does not fill the
 /// memory.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
@@ -93,18 +96,42 @@ pub(crate) fn sequence_of(name: &str) -> Option<u64> {
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
 }
 
+/// Splits the directory of a chunk, `chunks/FIRST-LAST-ID` or `chunks/FIRST-LAST-ID-eEPOCH`, into the part without
+/// the epoch and the epoch. `None` for any other name.
+pub(crate) fn split_epoch(path: &str) -> Option<(&str, u64)> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_id = |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let parts: Vec<&str> = path.strip_prefix(CHUNKS)?.strip_prefix('/')?.split('-').collect();
+    match parts.as_slice() {
+        [first, last, id, ..] if !(is_number(first) && is_number(last) && is_id(id)) => None,
+        [_, _, _] => Some((path, 0)),
+        [_, _, _, epoch] => {
+            let epoch = epoch.strip_prefix('e').filter(|digits| is_number(digits))?.parse().ok()?;
+            Some((path.rsplit_once('-')?.0, epoch))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the directory of the chunk that an object belongs to, if its key ends as those of sealed files do.
+pub fn chunk_folder(key: &str) -> Option<&str> {
+    let (folder, _) = key.rsplit_once('/')?;
+    split_epoch(folder.get(folder.rfind(CHUNKS)?..)?).map(|_| folder)
+}
+
 impl Manifest {
     /// Parses a manifest, and checks that it is consistent.
     ///
     /// # Errors
     /// [`Error::Damaged`].
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Manifest, Error> {
-        let manifest: Manifest = serde_json::from_slice(bytes)
-            .map_err(|error| Error::damaged(name, format!("no manifest: {error}")))?;
-        match manifest.flaw() {
-            Some(flaw) => Err(Error::damaged(name, flaw)),
-            None if manifest.encode() != bytes => Err(Error::damaged(name, "it is not in canonical form")),
-            None => Ok(manifest),
+        match Entry::decode(name, bytes)? {
+            Entry::Chunk(manifest, _) => Ok(*manifest),
+            Entry::Mark(mark) => {
+                let what =
+                    format!("it begins epoch {}, and has no chunk: read this store by its chain", mark.epoch);
+                Err(Error::damaged(name, what))
+            }
         }
     }
 
@@ -116,7 +143,8 @@ impl Manifest {
         bytes
     }
 
-    /// Returns the BLAKE3 of the encoded manifest, which the next manifest names.
+    /// Returns the BLAKE3 of the encoded manifest, which the next manifest names. In a store with epochs, only
+    /// [`ManifestChain::link`](crate::ManifestChain::link) knows that digest.
     pub fn digest(&self) -> String {
         digest_of(&self.encode())
     }
@@ -146,9 +174,9 @@ impl Manifest {
     }
 
     /// Returns what is wrong with the manifest, as far as it can be seen without others.
-    fn flaw(&self) -> Option<String> {
+    pub(crate) fn flaw(&self) -> Option<String> {
         if !VERSIONS.contains(&self.version) {
-            return Some(format!("version {} is not known; this program reads 1 and 2", self.version));
+            return Some(format!("version {} is not known; this program reads 1 to 3", self.version));
         }
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
@@ -264,7 +292,7 @@ pub(crate) mod tests {
             last_hash: None,
             last_record: hex::encode([3; 32]),
             last_transid: last + 1,
-            path: format!("chunks/{first}-{last}"),
+            path: format!("chunks/{first}-{last}-0123456789abcdef"),
             previous: before.map(Manifest::digest),
             replaces: Vec::new(),
             sequence: before.map_or(1, |before| before.sequence + 1),
@@ -281,6 +309,19 @@ pub(crate) mod tests {
         assert_eq!(manifest_name(7), "manifests/00000000000000000007.json");
         assert_eq!(sequence_of("00000000000000000007.json"), Some(7));
         assert_eq!(sequence_of("7.json"), None);
+    }
+
+    #[test]
+    fn only_our_own_directories_have_an_epoch() {
+        let plain = "chunks/1-20-e123456789012345";
+        assert_eq!(split_epoch(plain), Some((plain, 0)));
+        assert_eq!(split_epoch(&format!("{plain}-e12")), Some((plain, 12)));
+        for end in ["-head", "-e", "-e+1", "-e1-copy", "0", "/below", ".bak"] {
+            assert_eq!(split_epoch(&format!("{plain}{end}")), None, "{end}");
+        }
+        assert_eq!(split_epoch("0000000000/0000000001-0000000020-e1234567"), None);
+        assert_eq!(chunk_folder(&format!("chunks/{plain}/a.parquet")), Some(&*format!("chunks/{plain}")));
+        assert_eq!(chunk_folder("chunks/a.parquet"), None);
     }
 
     #[test]
@@ -306,7 +347,7 @@ pub(crate) mod tests {
         spaced.insert(1, b' ');
         assert!(Manifest::decode("m", &spaced).is_err());
         let changes: [fn(&mut Manifest); 10] = [
-            |m| m.version = 3,
+            |m| m.version = 4,
             |m| m.first_block = 6,
             |m| m.last_block = 4,
             |m| m.gaps = vec![[5, 5]],

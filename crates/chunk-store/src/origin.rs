@@ -61,11 +61,11 @@ impl Origin {
             if !names.is_empty() {
                 chain.refresh()?;
             }
+            if id_of(chain.head()) == origin.head && origin.notes.is_empty() {
+                origin.missing = missing_manifest(chain, &names)?;
+                origin.strays = origin.missing.map_or_else(Vec::new, |_| names);
+            }
             if id_of(chain.head()) == origin.head {
-                if origin.notes.is_empty() {
-                    origin.missing = missing_manifest(chain, &names)?;
-                    origin.strays = origin.missing.map_or_else(Vec::new, |_| names);
-                }
                 return Ok(origin);
             }
         }
@@ -288,14 +288,14 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
 }
 
 /// Returns the number of the next manifest, if a note shows that it was written. The last chunk has no note.
-fn missing_manifest(chain: &ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
+fn missing_manifest(chain: &mut ManifestChain, names: &[String]) -> Result<Option<u64>, Error> {
     let next = chain.next_sequence();
     for name in names.iter().take(STRAYS_MAX) {
         let was_written =
             |note: Note| note.sequence > next || (note.sequence == next && note.follows_another);
         if Note::read_any(chain.store(), name)?.is_some_and(was_written) {
             // The note may be newer than the chain.
-            return Ok(chain.store().manifest(next)?.is_none().then_some(next));
+            return Ok(chain.refresh().map(|()| chain.next_sequence() == next)?.then_some(next));
         }
     }
     Ok(None)

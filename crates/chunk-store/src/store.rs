@@ -11,6 +11,7 @@ use object_store::ObjectStore;
 use url::Url;
 
 use crate::disk_place::DiskPlace;
+use crate::epoch::Epoch;
 use crate::error::Error;
 use crate::folder_place::FolderPlace;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, digest_of, manifest_name};
@@ -164,7 +165,8 @@ impl Store {
         &self.url
     }
 
-    /// Reads a single manifest; `None` if it does not exist. The manifests before it are not checked.
+    /// Reads a single manifest; `None` if it does not exist. The manifests before it are not checked, and
+    /// in a store with epochs only a chain can tell whether it counts.
     ///
     /// # Errors
     /// [`Error::Damaged`]; [`Error::Store`].
@@ -176,6 +178,19 @@ impl Store {
             return Err(Error::damaged(name, format!("it says that it is manifest {}", manifest.sequence)));
         }
         Ok(Some(manifest))
+    }
+
+    /// Returns the name of the dataset; `None` if nothing is sealed.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`]; [`Error::Store`].
+    pub fn dataset(&self) -> Result<Option<String>, Error> {
+        if let Some(first) = self.manifest(1)? {
+            return Ok(Some(first.dataset));
+        }
+        // A rule of the bucket may have removed the oldest objects.
+        let Some(recent) = Epoch::hint(self)? else { return Ok(None) };
+        Ok(Epoch::newest(self, recent - 1)?.map(|epoch| epoch.head.dataset))
     }
 
     /// Reads a file of a chunk, and checks its length and digest.

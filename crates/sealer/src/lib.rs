@@ -14,7 +14,9 @@
 //! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the same as Iceberg tables |
 //! | [`LiveStore`] | the same as objects, for engines that list files |
 //! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
-//! | [`compact`] | merges small chunks |
+//! | [`Keeper`], [`Upkeep`] | merges chunks, lets rows expire, erases rows, and removes dead files |
+//! | [`compact`] | merges small chunks once |
+//! | [`Loss`], [`accept_loss`] | gives up what somebody else has removed |
 //! | [`audit`] | verifies a store, and names what is missing |
 //! | [`continue_store`] | lets a new or restored log continue a store |
 //! | [`Store`] | where chunks are stored |
@@ -80,12 +82,16 @@ pub use chunk_store::{
     Store, compare_log, is_sealer, object_store,
 };
 pub use files::scratch::Scratch;
-pub use iceberg::column_ranges::{Footers, ReadFooters};
 pub use iceberg::dataset::{Dataset, SealedTables};
+pub use iceberg::footers::{Footers, ReadFooters};
 pub use iceberg::static_files::{IcebergFiles, write_iceberg};
 pub use iceberg::table::{IcebergManifests, IcebergTable};
 pub use maintain::audit::{Audit, Depth, audit};
 pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
+pub use maintain::keeper::{Erased, Keeper, Kept};
+pub use maintain::loss::{Loss, accept_loss};
+pub use maintain::steady_time::accept_clock;
+pub use plan::upkeep::{Expiry, Upkeep};
 pub use plan::{
     Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Pending, Plan, Retain, Table,
 };

@@ -2,11 +2,13 @@
 //! names the key that is wrong or unknown.
 
 mod parse;
+pub(crate) mod upkeep;
 
 use std::time::{Duration, SystemTime};
 
 use chunk_store::Error;
 
+use crate::plan::upkeep::Upkeep;
 use crate::shape::Pin;
 use crate::values::column::{Column, ColumnKind};
 use crate::values::json::Json;
@@ -198,6 +200,11 @@ impl Plan {
     /// # Errors
     /// [`Error::Plan`], which names the key.
     pub fn parse(text: &str) -> Result<Plan, Error> {
+        parse::parse(text).map(|(plan, _)| plan)
+    }
+
+    /// Like [`Plan::parse`], and returns its table `[upkeep]` too, which is for a [`Keeper`](crate::Keeper).
+    pub fn parse_with_upkeep(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
         parse::parse(text)
     }
 

@@ -18,6 +18,9 @@ const REST: &str = r#"
 records = 10000
 age = "1m"                              # `loghold seal --end` does not wait for that
 
+[upkeep]                                # merges chunks, and removes replaced files
+# expire = "30d"                        # removes older rows; or a size, as "1TiB"
+
 [[table]]
 file = "records.parquet"
 columns = "auto"                        # each key becomes a column; what fits none stays in _rest

@@ -116,10 +116,11 @@ impl FieldIds {
         plan.check_auto()?;
         self.follow_shape(chain)?;
         let wanted = plan.auto_table().map(|table| &table.file);
-        if chain.last().is_none() {
+        // If all chunks were lost, so was the shape.
+        if chain.last_live().is_none() && chain.head().is_none_or(|head| head.version >= shaped::VERSION) {
             let new = |file: &String| Shaped {
                 file: file.clone(),
-                generation: 1,
+                generation: chain.head().and_then(shaped::generation).unwrap_or(1),
                 shape: Shape::new(&plan.pins()).into(),
             };
             self.shaped = wanted.map(new);

@@ -2,5 +2,7 @@
 
 pub(crate) mod field_ids;
 pub(crate) mod parquet_file;
+pub(crate) mod ranges;
+pub(crate) mod removed;
 pub(crate) mod scratch;
 pub(crate) mod shaped;

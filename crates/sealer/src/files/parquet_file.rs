@@ -48,9 +48,9 @@ pub(crate) const CREATED_WITHOUT_NAN: [&str; 3] = ["loghold sealer 3", "loghold 
 /// How much of a text or payload is kept in statistics. More of it would not help to skip rows.
 const STATISTICS_BYTES: usize = 32;
 /// A portion ends with the row that brings it to this many rows.
-const PORTION_ROWS: usize = 8 << 10;
+pub(crate) const PORTION_ROWS: usize = 8 << 10;
 /// It also ends with the row that brings its texts and payloads to this size. Other values are small.
-const PORTION_BYTES: usize = 8 << 20;
+pub(crate) const PORTION_BYTES: usize = 8 << 20;
 /// With fewer rows than this, it hardly matters which columns have dictionaries.
 const EXAMINED_ROWS: usize = 1 << 10;
 /// How much of a file is read first to find its footer. Most footers are shorter.

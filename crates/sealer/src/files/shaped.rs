@@ -127,11 +127,18 @@ pub(crate) fn generation(chunk: &Manifest) -> Option<u32> {
     chunk.files.keys().find_map(|name| name.strip_prefix("_shape-")?.strip_suffix(".json")?.parse().ok())
 }
 
+/// Returns whether a pin has replaced some chunks, and not the last one yet. No epoch may begin then, because the table
+/// still needs the chunks that it has replaced.
+pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
+    let present = chain.last_live().and_then(generation);
+    present.is_some() && chain.live().into_iter().any(|chunk| generation(chunk) > present)
+}
+
 /// Returns the chunks that make up the table. They are the live ones, except while a pin is applied: that replaces
 /// them from the first to the last, and until it has reached the last one, the table has the chunks that it replaced.
 pub(crate) fn shown_chunks(chain: &ManifestChain) -> Vec<&Manifest> {
     let (mut ahead, present) = (chain.live(), chain.last_live().and_then(generation));
-    if ahead.iter().all(|chunk| generation(chunk) <= present) {
+    if !is_pin_under_way(chain) {
         return ahead;
     }
     // If a chunk was published twice, the first counts, so that the search only leads back.

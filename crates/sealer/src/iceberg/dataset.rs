@@ -1,14 +1,16 @@
 //! `Dataset`: the tables of a dataset at one moment. `SealedTables`: those of a store without its log.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
+use chunk_store::{ColumnRange, Error, Manifest, ManifestChain, Origin, Store, Summary};
 use host::Clock;
 
 use crate::files::field_ids::{FieldIds, TableColumn, TableColumns};
+use crate::files::removed::unless_removed;
 use crate::files::scratch::Blob;
 use crate::files::shaped::{Shaped, shown_chunks};
 use crate::plan::REJECTED;
@@ -23,8 +25,12 @@ pub struct Dataset {
     pub(crate) shaped: Option<Shaped>,
     /// Ordered by their blocks.
     pub(crate) chunks: Arc<Vec<Manifest>>,
+    /// By the directories of their chunks.
+    pub(crate) summaries: Arc<HashMap<String, Arc<Summary>>>,
     /// The unsealed records in order, as if they were chunks.
     pub(crate) head: Vec<Arc<PartFiles>>,
+    /// The last record that was sealed, or 0. Its row may be gone.
+    pub(crate) sealed: u64,
     /// The number of the first manifest that was not read.
     pub(crate) sequence: u64,
     /// A time at which the tables had exactly these rows.
@@ -79,6 +85,21 @@ impl Dataset {
             return self.tables.get(file).map(Cow::from);
         };
         Some(TableColumn::of_single(&shaped.shape.table_fields()).into())
+    }
+
+    /// Returns the ranges of the columns in a file, if its manifest has them.
+    pub(crate) fn ranges(&self, chunk: &Manifest, file: &str) -> Option<&[ColumnRange]> {
+        self.summaries.get(&chunk.path)?.ranges.get(file).map(Vec::as_slice)
+    }
+
+    /// Returns the number of its last record, or 0. The row may have expired, or be erased.
+    pub fn last_record(&self) -> u64 {
+        self.head.last().map_or(self.sealed, |part| part.manifest.last_transid)
+    }
+
+    /// Returns a number that changes with each manifest of the store.
+    pub fn version(&self) -> u64 {
+        self.sequence
     }
 
     /// Returns the sealed chunks in order.
@@ -136,13 +157,9 @@ impl SealedTables {
     /// Reads the new manifests. Returns true if it had to begin anew, because the store was removed or restored
     /// and no longer has the last known manifest.
     pub(crate) fn refresh(&mut self) -> Result<bool, Error> {
-        let store = self.chain.store().clone();
-        let is_anew = match self.chain.last() {
-            Some(last) => store.manifest(last.sequence)?.as_ref() != Some(last),
-            None => false,
-        };
+        let is_anew = !self.chain.is_intact()?;
         if is_anew {
-            *self = SealedTables::of(&store);
+            *self = SealedTables::of(&self.chain.store().clone());
         }
         self.chain.refresh().map(|()| is_anew)
     }
@@ -159,12 +176,17 @@ impl SealedTables {
             // The first chunk decides which types the store has.
             let known = self.field_ids.take().filter(|_| self.known.sequence > 1);
             let known = known.map_or_else(|| FieldIds::checked(chain), Ok)?;
-            let field_ids = self.field_ids.insert(known.refreshed(chain)?);
+            let field_ids =
+                self.field_ids.insert(known.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
+            let chunks = shown_chunks(chain);
+            let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.known = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
                 shaped: field_ids.shaped.clone(),
-                chunks: Arc::new(shown_chunks(chain).into_iter().cloned().collect()),
+                summaries: Arc::new(chunks.iter().filter_map(summary).collect()),
+                chunks: Arc::new(chunks.into_iter().cloned().collect()),
+                sealed: chain.head().map_or(0, |head| head.last_transid),
                 sequence: chain.next_sequence(),
                 ..Dataset::default()
             };

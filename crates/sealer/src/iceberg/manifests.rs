@@ -4,12 +4,13 @@ use std::collections::HashSet;
 
 use blake3::Hasher;
 use bytes::Bytes;
-use chunk_store::{FileEntry, Manifest};
+use chunk_store::{ColumnRange, FileEntry, Manifest};
 
 use crate::files::field_ids::TableColumn;
 use crate::files::shaped::generation;
 use crate::iceberg::avro::Rows;
-use crate::iceberg::column_ranges::{ColumnRange, Footers};
+use crate::iceberg::dataset::Dataset;
+use crate::iceberg::footers::Footers;
 use crate::iceberg::schema::Schema;
 use crate::shape::RECORD;
 
@@ -30,6 +31,7 @@ pub(crate) struct Description<'a> {
     pub(crate) columns: &'a [TableColumn],
     pub(crate) schema: &'a Schema,
     pub(crate) footers: &'a Footers,
+    pub(crate) dataset: &'a Dataset,
 }
 
 impl Description<'_> {
@@ -40,7 +42,7 @@ impl Description<'_> {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
         for chunk in block {
-            let has_footer = self.footers.of(chunk).is_some();
+            let has_footer = self.known_ranges(chunk).is_some();
             hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_footer.into()]);
         }
         hasher.finalize().to_hex().chars().take(32).collect()
@@ -96,10 +98,14 @@ impl Description<'_> {
         map(&ranges, &|entries, range| entries.bytes(&range.greatest));
     }
 
-    /// Returns the ranges of a file's columns. If the footer is unknown, only the ranges of blocks and
+    fn known_ranges(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
+        self.dataset.ranges(chunk, self.file).or_else(|| self.footers.of(chunk))
+    }
+
+    /// Returns the ranges of a file's columns. If they are unknown, only the ranges of blocks and
     /// records are returned, from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
-        if let Some(ranges) = self.footers.of(chunk).filter(|ranges| !ranges.is_empty()) {
+        if let Some(ranges) = self.known_ranges(chunk).filter(|ranges| !ranges.is_empty()) {
             // A file has ranges of twins, and of the longs that were widened since.
             let shown: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
             return ranges.iter().filter(|range| shown.contains(&range.column)).cloned().collect();

@@ -1,8 +1,8 @@
 //! Describes the tables of a dataset in the form of Iceberg.
 
 pub(crate) mod avro;
-pub(crate) mod column_ranges;
 pub(crate) mod dataset;
+pub(crate) mod footers;
 pub(crate) mod manifests;
 pub(crate) mod schema;
 pub(crate) mod static_files;

@@ -1,10 +1,18 @@
 //! Writes the descriptions of tables into their store, for engines that cannot reach a running server.
 
+use std::collections::HashSet;
+
 use chunk_store::{Error, Store};
 use serde::Serialize;
 
 use crate::iceberg::dataset::SealedTables;
 use crate::iceberg::table::IcebergManifests;
+
+const FOLDER: &str = "iceberg";
+const HINT: &str = "version-hint.text";
+
+/// Room for a table with a thousand columns.
+const METADATA_BYTES_MAX: u64 = 64 << 20;
 
 /// A table that was written. `loghold store iceberg` prints these fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,7 +49,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         let missing = manifests.footers.missing(table, &dataset);
         manifests.footers.add(dataset.footers(table, store, &missing)?);
         let Some(mut described) = dataset.iceberg(table, location, &mut manifests) else { continue };
-        let dir = format!("iceberg/{table}");
+        let dir = format!("{FOLDER}/{table}");
         // ClickHouse looks for the metadata below the table's location.
         if let Some(own) = described.metadata.get_mut("location") {
             *own = format!("{location}/{dir}").into();
@@ -53,7 +61,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         let version = dataset.sequence;
         let metadata = format!("{dir}/metadata/v{version}.metadata.json");
         store.place().put(&metadata, described.metadata.to_string().into())?;
-        store.place().put(&format!("{dir}/metadata/version-hint.text"), version.to_string().into())?;
+        store.place().put(&format!("{dir}/metadata/{HINT}"), version.to_string().into())?;
         written.push(IcebergFiles {
             table: table.to_owned(),
             rows: described.rows,
@@ -63,4 +71,46 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         });
     }
     Ok(written)
+}
+
+/// Writes the descriptions again if the store has some from before the manifest with this number. Returns true if it had.
+pub(crate) fn renew_iceberg(store: &Store, mark: u64) -> Result<bool, Error> {
+    for table in store.place().folders(FOLDER)? {
+        let hint = store.place().get(&format!("{FOLDER}/{table}/metadata/{HINT}"), METADATA_BYTES_MAX)?;
+        let version = hint.and_then(|bytes| str::from_utf8(&bytes).ok()?.parse::<u64>().ok());
+        if version.is_some_and(|version| version <= mark) {
+            return write_iceberg(store).map(|_| true);
+        }
+    }
+    Ok(false)
+}
+
+/// Removes the descriptions from before the manifest with this number. They name dead files, and have values of rows.
+pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> {
+    let version = |name: &str| name.strip_prefix('v')?.strip_suffix(".metadata.json")?.parse::<u64>().ok();
+    let snapshot = |name: &str| {
+        let name = name.strip_suffix(".avro")?;
+        name.strip_prefix("snap-")
+            .or_else(|| Some(name.strip_prefix("m-")?.split_once('.')?.1))?
+            .parse::<i64>()
+            .ok()
+    };
+    for table in store.place().folders(FOLDER)? {
+        let dir = format!("{FOLDER}/{table}/metadata");
+        let (listed, mut kept, mut newest) = (store.place().list_dated(&dir)?, HashSet::new(), None);
+        for (name, time) in listed.iter().filter(|(name, _)| version(name) > Some(mark)) {
+            let bytes = store.place().get(&format!("{dir}/{name}"), METADATA_BYTES_MAX)?.unwrap_or_default();
+            let metadata: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            kept.extend(metadata.get("current-snapshot-id").and_then(serde_json::Value::as_i64));
+            newest = newest.max(Some(*time));
+        }
+        for (name, time) in &listed {
+            // A later list or manifest may belong to a description that is being written.
+            let is_unused = snapshot(name).is_some_and(|id| !kept.contains(&id)) && Some(*time) <= newest;
+            if is_unused || version(name).is_some_and(|version| version <= mark) {
+                store.place().remove(&format!("{dir}/{name}"))?;
+            }
+        }
+    }
+    Ok(())
 }

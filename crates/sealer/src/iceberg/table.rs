@@ -17,8 +17,8 @@ use chunk_store::Manifest;
 use serde_json::{Value, json};
 
 use crate::files::field_ids::TableColumn;
-use crate::iceberg::column_ranges::Footers;
 use crate::iceberg::dataset::Dataset;
+use crate::iceberg::footers::Footers;
 use crate::iceberg::manifests::{Description, Made, list};
 use crate::iceberg::schema::Schema;
 
@@ -102,7 +102,7 @@ impl Dataset {
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
         let made = manifests.of(self, &file, location, (columns, &schema));
         // It grows with each record and with each manifest of the store.
-        let sequence = self.sequence + self.manifests().next_back().map_or(0, |last| last.last_transid);
+        let sequence = self.sequence + self.last_record();
         let digests: Vec<&str> = made.iter().map(|made| made.digest.as_str()).collect();
         let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
         let id = digest
@@ -146,7 +146,7 @@ impl IcebergManifests {
         location: &str,
         (columns, schema): (&[TableColumn], &Schema),
     ) -> Vec<Made> {
-        let description = Description { file, location, columns, schema, footers: &self.footers };
+        let description = Description { file, location, columns, schema, footers: &self.footers, dataset };
         let now = Basis {
             chunks: Arc::clone(&dataset.chunks),
             schema: schema.json.clone(),

@@ -1,6 +1,8 @@
 //! `audit`: verifies the manifests, the columns and the files of a store, and names what is missing.
 
-use chunk_store::{Error, Manifest, Problem, Problems, Store, inspect};
+use std::collections::HashSet;
+
+use chunk_store::{Error, Manifest, Problem, Problems, Store, chunk_folder, inspect};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::stored_schema;
@@ -39,7 +41,7 @@ pub struct Audit {
 /// [`Error::Store`].
 pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) -> Result<Audit, Error> {
     let mut problems = Problems::default();
-    let found = inspect(store, &mut problems)?;
+    let mut found = inspect(store, &mut problems)?;
     let field_ids = problems.note(FieldIds::of(&found.chain))?;
     if let Some(field_ids) = &field_ids {
         problems.note(field_ids.expect_no_later(store))?;
@@ -62,6 +64,11 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
         }
         done += chunk.bytes();
         progress(done, bytes);
+    }
+    // Chunks may have been replaced and removed meanwhile.
+    if found.chain.epoch() > 0 && found.chain.refresh().is_ok() {
+        let live: HashSet<&str> = found.chain.live().into_iter().map(|chunk| chunk.path.as_str()).collect();
+        problems.retain(|name| chunk_folder(name).is_none_or(|folder| live.contains(folder)));
     }
     Ok(Audit {
         manifests: found.manifests,

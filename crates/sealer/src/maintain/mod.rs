@@ -1,4 +1,12 @@
-//! Work on a store that needs no log: merging chunks, and verifying them.
+//! Looks after the chunks that are sealed: merges, expires, erases and verifies them.
 
+pub(crate) mod appended;
 pub(crate) mod audit;
 pub(crate) mod compact;
+pub(crate) mod expiry;
+pub(crate) mod graces;
+pub(crate) mod keeper;
+pub(crate) mod loss;
+pub(crate) mod rewrite;
+pub(crate) mod steady_time;
+pub(crate) mod tiers;

@@ -6,11 +6,12 @@ use std::marker::PhantomData;
 
 use chrono::FixedOffset;
 use chunk_store::Error;
-use quantity::{parse_bytes, parse_duration};
+use quantity::{parse_age, parse_bytes, parse_duration};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use strsim::levenshtein;
 
+use super::upkeep::{Expiry, Upkeep};
 use super::{Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Plan, RESERVED, Retain, Table};
 use crate::shape::Pin;
 use crate::values::column::{Column, Encoding, Type};
@@ -23,9 +24,16 @@ const CHUNK_BYTES_MAX: u64 = 2 << 30;
 /// Leaves room for the other files in a manifest, which lists 64 at most.
 const TABLES_MAX: usize = 62;
 
-pub(super) fn parse(text: &str) -> Result<Plan, Error> {
-    let written: WrittenPlan = toml::from_str(text).map_err(|error| unread(text, &error))?;
-    written.check()
+pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
+    let mut written: WrittenPlan = toml::from_str(text).map_err(|error| unread(text, &error))?;
+    let (upkeep, plan) = (written.upkeep.take().map(WrittenUpkeep::check).transpose()?, written.check()?);
+    if upkeep.is_some() && plan.layout == Layout::Sqd {
+        return Err(Error::plan(
+            "upkeep",
+            "readers of the layout sqd go by listings, so its chunks have to stay",
+        ));
+    }
+    Ok((plan, upkeep))
 }
 
 #[derive(serde::Deserialize)]
@@ -45,7 +53,15 @@ struct WrittenPlan {
     layout: Option<String>,
     retain: Option<String>,
     consumer: Option<String>,
+    upkeep: Option<WrittenUpkeep>,
     table: Vec<WrittenTable>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenUpkeep {
+    grace: Option<String>,
+    expire: Option<TextOr<Vec<String>>>,
 }
 
 #[derive(Default, serde::Deserialize)]
@@ -201,6 +217,23 @@ fn pins(above: &str, written: toml::Table) -> Result<Vec<Pin>, Error> {
         }
     }
     Ok(found)
+}
+
+impl WrittenUpkeep {
+    fn check(self) -> Result<Upkeep, Error> {
+        let grace = self.grace.map_or(Ok(Upkeep::default().grace), |text| parse_age(&text));
+        let bounds = match self.expire {
+            None => Vec::new(),
+            Some(TextOr::Text(bound)) => vec![bound],
+            Some(TextOr::Other(bounds)) => bounds,
+        };
+        let expire =
+            bounds.iter().filter_map(|text| Expiry::parse(text).transpose()).collect::<Result<_, _>>();
+        Ok(Upkeep {
+            grace: grace.map_err(|reason| Error::plan("upkeep.grace", reason))?,
+            expire: expire.map_err(|reason| Error::plan("upkeep.expire", reason))?,
+        })
+    }
 }
 
 impl WrittenCut {
@@ -473,7 +506,7 @@ columns = "raw"
 
     #[test]
     fn a_plan_is_read_with_all_its_parts() {
-        let plan = parse(GOOD).unwrap();
+        let plan = Plan::parse(GOOD).unwrap();
         assert_eq!(plan.cut, Cut { records: Some(5), bytes: 64 << 20, age: Some(Duration::from_mins(10)) });
         assert_eq!((plan.first_block, plan.finality, plan.layout), (17, Finality::Mark, Layout::Sqd));
         assert_eq!(plan.late, Late::Reject);
@@ -537,7 +570,7 @@ columns = "raw"
             ),
         ] {
             assert!(GOOD.contains(from), "{from}");
-            let error = parse(&GOOD.replacen(from, to, 1)).unwrap_err().to_string();
+            let error = Plan::parse(&GOOD.replacen(from, to, 1)).unwrap_err().to_string();
             assert!(error.contains(key), "{from} -> {to}: {error}");
         }
     }

@@ -133,7 +133,7 @@ impl Head {
 impl Ground {
     /// Returns the state after the last chunk.
     pub(crate) fn base(&self) -> Base<'_> {
-        Base { head: self.sealed.as_ref(), last: None, top: self.top, resume: self.resume }
+        Base { head: self.sealed.as_ref(), top: self.top, resume: self.resume }
     }
 
     /// Makes one part of several, from the records of the log.

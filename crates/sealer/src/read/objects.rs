@@ -100,6 +100,21 @@ impl Objects {
         drop(old);
     }
 
+    /// Removes the files in a folder of a bucket that no snapshot has named for this long. May wait for the disk.
+    pub fn sweep_folder(&self, folder: &str, age_max: Duration) {
+        let now = self.clock.monotonic();
+        let is_in_folder = |url: &str| {
+            url.splitn(4, '/')
+                .nth(3)
+                .and_then(|key| key.strip_prefix(folder))
+                .is_some_and(|rest| rest.starts_with('/'))
+        };
+        let is_old =
+            |url: &String, kept: &mut Kept| is_in_folder(url) && now.saturating_sub(kept.named_at) >= age_max;
+        let old: Vec<_> = locked(&self.kept).extract_if(is_old).collect();
+        drop(old);
+    }
+
     /// Describes the file at a URL as the object `location`.
     pub(crate) fn meta(&self, url: &str, location: &Path) -> Option<ObjectMeta> {
         self.find(url).map(|kept| kept.meta(location))

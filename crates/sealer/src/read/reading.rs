@@ -11,6 +11,7 @@ use rtrans::{Follow, Reader, Record, RecordRef, TransId};
 use serde_json::{Map, Value};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::removed::is_removed;
 use crate::plan::{Numbering, Plan};
 use crate::read::stored_rows::ChunkRows;
 use crate::rows::tables::{Row, Tables};
@@ -239,8 +240,11 @@ impl Reading {
                 self.phase = Phase::Done;
                 return Ok(false);
             }
-            let rows = ChunkRows::open(self.chain.store(), chunk)?;
-            self.phase = Phase::Chunk(Box::new(rows), last);
+            match ChunkRows::open(self.chain.store(), chunk) {
+                // The records are in another chunk by now, or have expired.
+                Err(Error::Damaged { name, .. }) if is_removed(&mut self.chain, &name)? => {}
+                rows => self.phase = Phase::Chunk(Box::new(rows?), last),
+            }
             return Ok(true);
         }
         let sealed = self.chain.head();

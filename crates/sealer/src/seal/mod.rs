@@ -3,7 +3,7 @@
 pub(crate) mod async_sealer;
 pub(crate) mod continuation;
 pub(crate) mod pinning;
-pub(crate) mod replacing;
+pub(crate) mod publishing;
 pub(crate) mod resume_point;
 pub(crate) mod scout;
 pub(crate) mod sealer;

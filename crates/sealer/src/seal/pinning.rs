@@ -7,12 +7,12 @@
 use std::slice;
 use std::sync::Arc;
 
-use chunk_store::{Error, Manifest, ManifestChain};
+use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use rtrans::RecordRef;
 
 use crate::files::shaped::{Shaped, generation};
 use crate::plan::Plan;
-use crate::seal::replacing::{RACES_MAX, replace};
+use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 
 /// Gives the table each pin of the plan that it lacks. Pins that only the table has stay.
@@ -27,20 +27,25 @@ pub(crate) fn apply_pins(plan: &Plan, chain: &mut ManifestChain) -> Result<(), E
         }
         let shape = Arc::make_mut(&mut shaped.shape);
         if lacking.into_iter().fold(false, |concerns_rows, pin| shape.pin(pin) | concerns_rows) {
-            shape.forget_counts();
-            shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
             rewrite(plan, chain, shaped)?;
         } else {
-            let rows =
-                (chain.store().read_file(&last, &shaped.file)?, last.last_transid - last.first_transid + 1);
+            let rows = (chain.store().read_file(&last, &shaped.file)?, rows_in(&last, &shaped));
             publish(plan, chain, &last, (rows, &shaped))?;
         }
     }
     Err(overtaken())
 }
 
-/// Makes all rows again, beginning with this shape. Returns early if another process applies pins too.
+/// Takes back a pin that somebody has begun to apply, and that nobody finishes. The table keeps the shape that it shows.
+pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
+    let shown = chain.last_live().map(|last| Shaped::of(chain.store(), last)).transpose()?.flatten();
+    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped))
+}
+
+/// Makes all rows again in a new generation, beginning with this shape. Returns early if another process applies pins too.
 fn rewrite(plan: &Plan, chain: &mut ManifestChain, mut shaped: Shaped) -> Result<(), Error> {
+    Arc::make_mut(&mut shaped.shape).forget_counts();
+    shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
     let (mut next, mut races) = (0, 0);
     while let Some(chunk) =
         chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
@@ -76,10 +81,16 @@ fn publish(
     chunk: &Manifest,
     (rows, shaped): ((bytes::Bytes, u64), &Shaped),
 ) -> Result<bool, Error> {
-    let mut manifest = chunk.clone();
+    assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
+    let (mut manifest, summary) =
+        (chunk.clone(), chain.summary(chunk).map(|summary| Summary::clone(summary)));
     let files = with_shape(&mut manifest, rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
-    Ok(replace(plan, chain, slice::from_ref(chunk), (manifest, files))?.is_some())
+    Ok(Draft::new(manifest, files, summary).replace(plan, chain, slice::from_ref(chunk))?.is_some())
+}
+
+fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {
+    chunk.files.get(&shaped.file).map_or(0, |file| file.rows)
 }
 
 fn overtaken() -> Error {

@@ -1,23 +1,30 @@
 //! `Sealer`: the loop that makes chunks of the final records of a log, and publishes each chunk once.
 
-use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Role, Store, open_consumer, record_digest};
+use chunk_store::{
+    Error, Halt, Manifest, ManifestChain, Origin, Role, Store, Summary, open_consumer, record_digest,
+};
 use std::time::Duration;
 
 use host::Clock;
 use rtrans::{Consumer, Likeness, Log, Moment, Place, Reader, Record, TransId};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::removed::unless_removed;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
 use crate::rows::untaken::Untaken;
 use crate::seal::pinning::apply_pins;
+use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
-use crate::seal::sealing::{Base, Made, make, reserve_directory};
+use crate::seal::sealing::{Base, Made, make};
 
 /// The longest wait for a record. Nothing wakes the sealer when the mark moves or when a record gets old.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How often a sealer with unsealed records asks the store although no chunk is due.
+const STEP_EVERY: Duration = Duration::from_mins(1);
 
 /// How often a step begins again because the log was rolled back during it.
 const ROLLBACKS_MAX: usize = 8;
@@ -74,6 +81,8 @@ pub struct Sealer {
     resume: Option<ResumePoint>,
     /// The resume point that the consumer's position in the log was last moved to.
     caught_up: Option<ResumePoint>,
+    /// When a step last found nothing to seal, by the clock that never jumps.
+    stepped_at: Option<Duration>,
     checks_store: bool,
     questions_first: bool,
     /// The last record to seal, if the log is taken as complete.
@@ -126,6 +135,7 @@ impl Sealer {
             origin: Origin::default(),
             resume: None,
             caught_up: None,
+            stepped_at: None,
             checks_store: true,
             questions_first: false,
             end: None,
@@ -156,6 +166,19 @@ impl Sealer {
     pub fn to_end(mut self) -> Sealer {
         self.end = self.reader.last();
         self
+    }
+
+    /// Like [`Sealer::seal_all`], and does not wait for a full chunk. Afterwards the plan decides again.
+    ///
+    /// # Errors
+    /// Those of [`Sealer::step`].
+    pub fn seal_now(&mut self) -> Result<Vec<Manifest>, Error> {
+        self.reader.refresh()?;
+        let end = std::mem::replace(&mut self.end, self.reader.last());
+        self.scout = None;
+        let sealed = self.seal_all();
+        (self.end, self.scout) = (end, None);
+        sealed
     }
 
     /// Returns the records that the last sealed chunk rejected. They are in its `_rejected.parquet`.
@@ -238,10 +261,10 @@ impl Sealer {
         let found = scout.find_end(&self.plan, &self.reader, mark, &self.clock)?;
         let Some(last) = found else {
             let records = scout.whole.records;
-            self.scout = Some(scout);
+            (self.scout, self.stepped_at) = (Some(scout), Some(self.clock.monotonic()));
             return Ok(Step::Waiting { records });
         };
-        field_ids.begin_shape(&self.chain, &self.plan)?;
+        field_ids.begin_shape(&self.chain, &self.plan).map_err(|error| unless_removed(&self.chain, error))?;
         let mut questioned = None;
         if self.chain.last().is_none() {
             if self.questions_first && field_ids.shaped.is_none() {
@@ -320,7 +343,7 @@ impl Sealer {
         mut is_over: impl FnMut() -> Option<T>,
     ) -> Result<T, E> {
         loop {
-            let step = match self.step() {
+            let step = match self.step_or_skip() {
                 Err(error) if !self.may_pass(&error) => return Err(error.into()),
                 step => step,
             };
@@ -332,6 +355,23 @@ impl Sealer {
                 return Ok(end);
             }
         }
+    }
+
+    /// Takes a step, unless that would only ask a bucket for nothing.
+    fn step_or_skip(&mut self) -> Result<Step, Error> {
+        let is_free = self.chain.store().url().starts_with("file:");
+        if is_free || self.wants_step() {
+            return self.step();
+        }
+        Ok(Step::Waiting { records: self.scout.as_ref().map_or(0, |scout| scout.whole.records) })
+    }
+
+    /// Like [`Sealer::is_due`], and also true once a minute while records wait, because another machine may have
+    /// sealed them.
+    pub fn wants_step(&mut self) -> bool {
+        let is_recent =
+            self.stepped_at.is_some_and(|at| self.clock.monotonic().saturating_sub(at) < STEP_EVERY);
+        self.is_due() || (!is_recent && self.scout.as_ref().is_some_and(|scout| scout.whole.records > 0))
     }
 
     /// Returns true if a step that has failed with this error may succeed later, without any change by a person.
@@ -355,9 +395,12 @@ impl Sealer {
         if self.field_ids.is_none() {
             let field_ids = FieldIds::checked(&self.chain)?;
             // Refuses an unsuitable plan now, and not only when a chunk is full.
-            field_ids.clone().foresee(&self.chain, &self.plan)?;
+            field_ids
+                .clone()
+                .foresee(&self.chain, &self.plan)
+                .map_err(|error| unless_removed(&self.chain, error))?;
             // This happens once, so that two sealers with different pins do not take turns for ever.
-            apply_pins(&self.plan, &mut self.chain)?;
+            apply_pins(&self.plan, &mut self.chain).map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
         }
         self.find_resume_point()
@@ -405,32 +448,58 @@ impl Sealer {
 
     /// Writes the files, reads them back, and writes the manifest: the commit point.
     fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
-        let Made { mut manifest, last, files, trial, untaken, .. } = made;
-        let store = self.chain.store().clone();
-        reserve_directory(&store, &self.plan, &mut manifest)?;
-        for (name, bytes) in files {
-            store.place().put(&manifest.object_name(&name), bytes)?;
-        }
-        store.verify(&manifest)?;
-        self.compare_made(&manifest, last, resume)?;
-        let origin = match self.plan.parent {
-            Some(_) => Origin::default(),
-            None => self.origin.note(&store, &manifest, &self.reader, last)?,
-        };
-        let outcome = self.chain.publish(&manifest);
-        self.scout = None;
-        let is_ours = outcome?;
+        let Made { manifest, last, files, trial, untaken, .. } = made;
+        let time = |id| self.reader.read(id).ok().flatten().and_then(|record| record.appended_at);
+        let appended_ms =
+            [resume.in_log, last.id].map(|id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall())));
+        let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }));
+        let origin = self.commit(&mut draft, last, resume)?;
+        let is_ours = origin.is_some();
         self.rejected = trial.misfits.filter(|_| is_ours);
         self.untaken = Some(untaken).filter(|untaken| is_ours && !untaken.is_empty());
-        if !is_ours {
+        let Some(origin) = origin else {
             // If the log does not match that chunk, the next step reports it.
             let _reported_later = self.find_resume_point();
             return Ok(Step::Overtaken);
-        }
+        };
         // A note that cannot be removed does no harm.
-        let _left = std::mem::replace(&mut self.origin, origin).forget(&store);
+        let _left = std::mem::replace(&mut self.origin, origin).forget(self.chain.store());
         self.advance(Some(last.id))?;
-        Ok(Step::Sealed(Box::new(manifest)))
+        Ok(Step::Sealed(Box::new(draft.manifest)))
+    }
+
+    /// Publishes a chunk, also if a merge or an epoch has taken its number. Returns its origin, or `None` if another
+    /// sealer or a pin was first.
+    fn commit(
+        &mut self,
+        draft: &mut Draft,
+        last: Place,
+        resume: ResumePoint,
+    ) -> Result<Option<Origin>, Error> {
+        let ground = |chain: &ManifestChain| {
+            let files = chain.last_live().into_iter().flat_map(|chunk| &chunk.files);
+            let shape =
+                files.filter(|(name, _)| !name.ends_with(".parquet")).map(|(_, file)| file.blake3.clone());
+            (chain.head().map(|head| head.chunk.clone()), shape.collect::<Vec<_>>())
+        };
+        let made_on = ground(&self.chain);
+        for _ in 0..RACES_MAX {
+            if ground(&self.chain) != made_on {
+                break;
+            }
+            if !draft.write_files(&self.plan, &mut self.chain)? {
+                continue;
+            }
+            self.compare_made(&draft.manifest, last, resume)?;
+            let origin = match self.plan.parent {
+                Some(_) => Origin::default(),
+                None => self.origin.note(self.chain.store(), &draft.manifest, &self.reader, last)?,
+            };
+            if draft.publish(&mut self.chain)? {
+                return Ok(Some(origin));
+            }
+        }
+        Ok(None)
     }
 
     /// Checks, just before the commit point, that the log still contains the records of the chunk.

@@ -52,8 +52,6 @@ pub(crate) struct Made {
 #[derive(Clone, Debug)]
 pub(crate) struct Base<'a> {
     pub(crate) head: Option<&'a Manifest>,
-    /// The last manifest of the chain, which may be a compaction.
-    pub(crate) last: Option<&'a Manifest>,
     /// In SQD's layout: the first block of the directory for the next chunk. `None` if the chunk begins a new
     /// directory.
     pub(crate) top: Option<u64>,
@@ -66,7 +64,7 @@ impl Base<'_> {
     pub(crate) fn of(chain: &ManifestChain, resume: ResumePoint) -> Base<'_> {
         let in_top = chain.sealed_len() % CHUNKS_PER_TOP;
         let top = chain.sealed(chain.sealed_len() - in_top).map(|chunk| chunk.first_block);
-        Base { head: chain.head(), last: chain.last(), top, resume }
+        Base { head: chain.head(), top, resume }
     }
 
     /// Returns the next record of the log.
@@ -133,7 +131,9 @@ pub(crate) fn make_from(
             let mut walk = walk.clone();
             Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
         })?;
-        let (files, trial) = (with_shape(&mut manifest, rows, &shaped), trial_of(&manifest));
+        let trial = trial_of(&manifest);
+        assert_eq!(rows.1, trial.records, "a table that shapes itself has one row for each record");
+        let files = with_shape(&mut manifest, rows, &shaped);
         walk.shape = Some(shaped.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
         return Ok(Made { manifest, last: place, files, trial, untaken: Untaken::default(), walk });
@@ -165,7 +165,7 @@ pub(crate) fn make_from(
 }
 
 /// Fills the tables with all records up to `last`, and hands rows over as soon as there are many. Returns the
-/// manifest of the chunk, as far as it follows from the records: without files, id and path.
+/// manifest of the chunk, as far as it follows from the records: without files, id, path and place in the chain.
 pub(crate) fn fill(
     plan: &Plan,
     types: TypeSet,
@@ -250,19 +250,15 @@ fn each_row(
         last_record,
         last_transid: base.resume.to_store(last).get(),
         path: String::new(),
-        previous: base.last.map(Manifest::digest),
+        previous: None,
         replaces: Vec::new(),
-        sequence: base.last.map_or(1, |last| last.sequence.saturating_add(1)),
+        sequence: 1,
         version: 1,
     })
 }
 
 /// Enters the rows of a table that shapes itself and their shape into a manifest, and returns the two files.
-///
-/// # Panics
-/// Unless there is one row for each record of the manifest.
 pub(crate) fn with_shape(manifest: &mut Manifest, (bytes, rows): (Bytes, u64), shaped: &Shaped) -> Files {
-    assert_eq!(rows, trial_of(manifest).records, "a table that shapes itself has one row for each record");
     let files = vec![shaped.shape_file(), (shaped.file.clone(), bytes)];
     let entries = files
         .iter()
@@ -311,7 +307,7 @@ impl Encoding {
 }
 
 /// Checks that a file with every record has a row for each id of its chunk.
-pub(crate) fn assert_has_all_records(manifest: &Manifest) {
+fn assert_has_all_records(manifest: &Manifest) {
     if let Some((name, raw)) = manifest.raw_file() {
         let ids = manifest.last_transid - manifest.first_transid + 1;
         assert_eq!(raw.rows, ids, "{name} has one row for each id of its chunk");

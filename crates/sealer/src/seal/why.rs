@@ -50,7 +50,7 @@ pub struct Why {
 /// Those of [`why`].
 pub fn unplaced(plan: &Plan, log: &Reader, sealed: Option<&Manifest>) -> Result<Option<Misfits>, Error> {
     let Some(resume) = ResumePoint::by_last_record(plan, sealed, log)? else { return Ok(None) };
-    let mut scout = Scout::new(plan, &Base { head: sealed, last: None, top: None, resume });
+    let mut scout = Scout::new(plan, &Base { head: sealed, top: None, resume });
     scout.find_end(plan, log, None, &Clock::system())?;
     Ok(scout.unplaced)
 }

@@ -29,9 +29,6 @@ const BATCH_CELLS: usize = 1 << 20;
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
 
-/// How much of a key that got no column is kept to be shown.
-const KEY_CHARS_MAX: usize = 100;
-
 /// The rows that were not handed over yet, and the shape after the last of them.
 #[derive(Debug)]
 pub(crate) struct Rows {
@@ -254,7 +251,6 @@ impl Fold<'_> {
             return self.split(field, at, path, value);
         }
         node.tally.refused.add(self.record);
-        node.tally.refused_key.get_or_insert_with(|| path.step.chars().take(KEY_CHARS_MAX).collect());
         Notes { rest: Some(value), exact: None }
     }
 

@@ -76,10 +76,8 @@ pub(super) struct Tally {
     /// The type that would have taken all misfits.
     pub(super) mend: Option<Kind>,
     pub(super) conversions: u64,
-    /// The values in a struct whose keys got no column.
+    /// The values in a struct whose keys got no column. No such key is kept here, because a shape outlives an erasure.
     pub(super) refused: Count,
-    /// The beginning of the first such key.
-    pub(super) refused_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

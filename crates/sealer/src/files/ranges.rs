@@ -1,113 +1,41 @@
-//! `ColumnRange`: the range of a column's values in a file, from the file's footer. Engines skip files by it.
+//! The range of each column's values in a file, from the file's footer.
 
 use std::cmp::Ordering;
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use chunk_store::{Error, Manifest, Store};
+use bytes::Bytes;
+use chunk_store::{ColumnRange, Error};
 use parquet::arrow::parquet_to_arrow_schema;
 use parquet::basic::Type;
-use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader};
 
 use crate::files::field_ids::TableColumn;
-use crate::files::parquet_file::{CREATED_WITHOUT_NAN, footer};
-use crate::iceberg::dataset::Dataset;
+use crate::files::parquet_file::{CREATED_WITHOUT_NAN, unread};
 
-/// How many footers are read at most, the newest first. Engines skip older files by their blocks alone.
-const FILES_MAX: usize = 1 << 20;
-
-/// How many columns of a table that shapes itself have ranges. Each takes memory for each chunk.
+/// How many columns of a file have ranges. Each takes memory for each chunk.
 const COLUMNS_MAX: usize = 200;
 
 /// A single value, encoded as Iceberg does it.
-type Value = Box<[u8]>;
+type Value = Vec<u8>;
 
-/// The range of a column in a file. The values are encoded as Iceberg encodes single values.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ColumnRange {
-    pub(crate) column: u32,
-    pub(crate) least: Box<[u8]>,
-    pub(crate) greatest: Box<[u8]>,
-    pub(crate) nulls: u64,
-}
-
-/// The ranges of a table's columns, for all files whose footers were read.
-#[derive(Debug, Default)]
-pub struct Footers {
-    /// By the path of the chunk.
-    known: HashMap<String, Vec<ColumnRange>>,
-    /// Grows with each addition.
-    pub(crate) version: u64,
-    /// The chunks whose footers are all known.
-    asked: Option<Arc<Vec<Manifest>>>,
-}
-
-/// Footers that were just read, by the paths of their chunks.
-#[derive(Debug)]
-pub struct ReadFooters(Vec<(String, Vec<ColumnRange>)>);
-
-impl Footers {
-    /// Returns the ranges for a chunk's file; `None` if its footer was not read.
-    pub(crate) fn of(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
-        self.known.get(&chunk.path).map(Vec::as_slice)
-    }
-
-    /// Returns the chunks whose footers are still to be read, as indices into the dataset, the newest first.
-    pub fn missing(&self, table: &str, dataset: &Dataset) -> Vec<usize> {
-        if self.asked.as_ref().is_some_and(|asked| Arc::ptr_eq(asked, &dataset.chunks)) {
-            return Vec::new();
-        }
-        let file = format!("{table}.parquet");
-        let is_missing = |chunk: &Manifest| {
-            chunk.files.get(&file).is_some_and(|entry| entry.rows > 0)
-                && !self.known.contains_key(&chunk.path)
-        };
-        let chunks = dataset.chunks.iter().enumerate().rev();
-        chunks.filter(|(_, chunk)| is_missing(chunk)).map(|(place, _)| place).take(FILES_MAX).collect()
-    }
-
-    /// Adds footers that were read.
-    pub fn add(&mut self, read: ReadFooters) {
-        self.known.extend(read.0);
-        self.version += 1;
-    }
-
-    /// Notes that no footer is missing, and forgets those of chunks that were replaced.
-    pub fn finish(&mut self, dataset: &Dataset) {
-        if self.known.len() > dataset.chunks.len() {
-            let counted: HashSet<&str> = dataset.chunks.iter().map(|chunk| chunk.path.as_str()).collect();
-            self.known.retain(|path, _| counted.contains(path.as_str()));
-        }
-        self.asked = Some(Arc::clone(&dataset.chunks));
-    }
-}
-
-impl Dataset {
-    /// Reads the footers of a table in some chunks. Blocks the thread.
-    ///
-    /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
-    pub fn footers(&self, table: &str, store: &Store, places: &[usize]) -> Result<ReadFooters, Error> {
-        let file = format!("{table}.parquet");
-        let columns = self.tables.get(&file).map(Vec::as_slice).unwrap_or_default();
-        let chunks = places.iter().filter_map(|place| self.chunks.get(*place));
-        let read = chunks.map(|chunk| {
-            let footer = footer(store, chunk, &file)?;
-            let own = self.shaped.as_ref().map(|_| numbered_columns(&footer));
-            Ok((chunk.path.clone(), column_ranges(&footer, own.as_deref().unwrap_or(columns))))
-        });
-        read.collect::<Result<_, Error>>().map(ReadFooters)
-    }
+/// Returns the ranges in the Parquet files of a new chunk.
+pub(crate) fn ranges_of(files: &[(String, Bytes)]) -> Result<BTreeMap<String, Vec<ColumnRange>>, Error> {
+    let of_file = |(name, bytes): &(String, Bytes)| {
+        let footer =
+            ParquetMetaDataReader::new().parse_and_finish(bytes).map_err(|error| unread(name, error))?;
+        Ok((name.clone(), column_ranges(&footer, &numbered_columns(&footer))))
+    };
+    files.iter().filter(|(name, _)| name.ends_with(".parquet")).map(of_file).collect()
 }
 
 /// Returns the first columns of a file by its own names, because a name can move to another field id.
-fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
+pub(crate) fn numbered_columns(footer: &ParquetMetaData) -> Vec<TableColumn> {
     let schema = parquet_to_arrow_schema(footer.file_metadata().schema_descr(), None);
     schema.iter().flat_map(|schema| TableColumn::of_single(schema.fields())).take(COLUMNS_MAX).collect()
 }
 
 /// Returns the ranges of all columns whose values can be compared.
-fn column_ranges(metadata: &ParquetMetaData, columns: &[TableColumn]) -> Vec<ColumnRange> {
+pub(crate) fn column_ranges(metadata: &ParquetMetaData, columns: &[TableColumn]) -> Vec<ColumnRange> {
     // NaN is neither less nor greater than another value, so only files without it have ranges.
     let creator = metadata.file_metadata().created_by();
     if !creator.is_some_and(|creator| CREATED_WITHOUT_NAN.contains(&creator)) {
@@ -157,7 +85,7 @@ fn column_range(metadata: &ParquetMetaData, column: &TableColumn) -> Option<Colu
 
 /// Returns a value of Parquet's statistics in the form of Iceberg. They only differ for decimals, which Iceberg
 /// has with the highest byte first, and in as few bytes as possible.
-fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Box<[u8]>> {
+fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Value> {
     if !kind.starts_with("decimal") {
         return Some(value.into());
     }
@@ -167,7 +95,7 @@ fn single_value(kind: &str, stored: Type, value: &[u8]) -> Option<Box<[u8]>> {
         _ => decimal(value)?,
     };
     let signs = if number < 0 { number.leading_ones() } else { number.leading_zeros() };
-    number.to_be_bytes().get((signs as usize - 1) / 8..).map(Box::from)
+    number.to_be_bytes().get((signs as usize - 1) / 8..).map(Value::from)
 }
 
 /// Reads the digits of a decimal: a signed number with the highest byte first.
@@ -194,6 +122,8 @@ fn order(kind: &str, one: &[u8], other: &[u8]) -> Option<Ordering> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use arrow_array::{Float64Array, RecordBatch};
     use parquet::arrow::ArrowWriter;
     use parquet::file::properties::WriterProperties;

@@ -1,0 +1,280 @@
+//! Tests of the chain, on a store in memory.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use super::*;
+use crate::manifest::tests::manifest;
+use crate::place::Place;
+
+/// A store in memory that counts the requests.
+#[derive(Debug, Default)]
+struct Counted {
+    objects: Mutex<BTreeMap<String, Bytes>>,
+    requests: AtomicUsize,
+}
+
+impl Counted {
+    fn asked(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Bytes>> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.objects.lock().unwrap()
+    }
+}
+
+impl Place for Counted {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        self.asked().insert(name.to_owned(), bytes);
+        Ok(())
+    }
+
+    fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
+        let mut objects = self.asked();
+        let is_there = objects.contains_key(name);
+        objects.entry(name.to_owned()).or_insert(bytes);
+        Ok(if is_there { Created::Before } else { Created::Now })
+    }
+
+    fn get(&self, name: &str, _: u64) -> Result<Option<Bytes>, Error> {
+        Ok(self.asked().get(name).cloned())
+    }
+
+    fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
+        let names = self.asked();
+        let names = names.keys().filter_map(|name| name.strip_prefix(directory)?.strip_prefix('/'));
+        Ok(names.filter(|name| *name > after).map(str::to_owned).collect())
+    }
+
+    fn remove(&self, name: &str) -> Result<(), Error> {
+        self.asked().remove(name);
+        Ok(())
+    }
+
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        let names = self.list(directory, "")?;
+        Ok(names.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned())).collect())
+    }
+
+    fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        self.asked().retain(|name, _| !name.starts_with(&format!("{directory}/")));
+        Ok(())
+    }
+}
+
+/// Returns how many manifests a new reader finds, and how many requests it makes.
+fn read(store: &Store, place: &Counted) -> (usize, usize) {
+    place.requests.store(0, Ordering::Relaxed);
+    let mut chain = ManifestChain::of(store);
+    chain.refresh().unwrap();
+    (chain.manifests().len(), place.requests.load(Ordering::Relaxed))
+}
+
+#[test]
+fn a_long_chain_is_read_by_few_requests_and_without_its_checkpoints_too() {
+    let place = Arc::new(Counted::default());
+    let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
+    let mut chain = ManifestChain::of(&store);
+    let seal = |chain: &mut ManifestChain, count: u64| {
+        for _ in 0..count {
+            let first = chain.manifests().len() as u64 * 2;
+            let next = manifest(chain.last(), first, first + 1);
+            let next = Manifest { first_transid: first + 1, last_transid: first + 2, ..next };
+            assert!(chain.publish(&next).unwrap());
+        }
+    };
+    seal(&mut chain, 4096 + 2 * 64 + 5);
+    // The requests: a missing hint of epochs; checkpoints of 16, 256 and 4,096 manifests from the first on; one of 16, and a
+    // missing one of 256; seven of 16, and a missing one; five manifests, and a missing one; a listing,
+    // and the next manifest.
+    assert_eq!(read(&store, &place), (4229, 1 + 3 + 2 + 7 + 1 + 6 + 2));
+
+    let some = |numbers: &[u64]| {
+        place.requests.store(0, Ordering::Relaxed);
+        let mut read = Vec::new();
+        let missing = store.some_manifests(numbers, &mut |manifest| read.push(manifest)).unwrap();
+        for manifest in &read {
+            assert_eq!(Some(manifest), chain.manifests().get(cast(manifest.sequence) - 1));
+        }
+        (read.len(), missing, place.requests.load(Ordering::Relaxed))
+    };
+    assert_eq!(some(&[5, 4000, 4229]), (3, None, 3));
+    assert_eq!(some(&[5, 6, 4000, 4230, 4231]), (3, Some(4230), 1 + 1 + 2));
+    let all: Vec<u64> = (1..=4229).collect();
+    // A checkpoint of 4,096; a missing one of 256; eight of 16, and a missing one; five manifests.
+    assert_eq!(some(&all), (4229, None, 1 + 1 + 8 + 1 + 5));
+    let mut count = 0;
+    store.each_manifest(&mut |_| count += 1).unwrap();
+    assert_eq!(count, 4229);
+
+    let names: Vec<String> =
+        place.asked().keys().filter(|name| name.starts_with("checkpoints")).cloned().collect();
+    assert_eq!(names.len(), 264 + 16 + 1);
+    for name in &names {
+        place.put(name, "damaged".into()).unwrap();
+    }
+    assert_eq!(read(&store, &place).0, 4229);
+    assert_eq!(some(&all).0, 4229);
+    for name in &names {
+        place.remove(name).unwrap();
+    }
+    // As if an earlier version had sealed the store. The next sealer writes the missing checkpoints.
+    let mut late = ManifestChain::of(&store);
+    late.refresh().unwrap();
+    assert_eq!(read(&store, &place).0, 4229);
+    seal(&mut late, 1);
+    assert_eq!(read(&store, &place), (4230, 1 + 3 + 2 + 7 + 1 + 7 + 2));
+}
+
+#[test]
+fn the_place_of_a_chunk_is_found_through_compactions() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    for first in [0, 10, 20, 30] {
+        let next = manifest(chain.last(), first, first + 9);
+        chain.publish(&Manifest { first_transid: first + 1, last_transid: first + 10, ..next }).unwrap();
+    }
+    let [one, two] = [1, 2].map(|place| chain.manifests()[place].clone());
+    let both = manifest(chain.last(), 10, 29);
+    let replaces = vec![one.chunk.clone(), two.chunk.clone()];
+    let both = Manifest { first_transid: 11, last_transid: 30, replaces, ..both };
+    let part = Manifest { last_transid: 29, ..both.clone() };
+    assert!(chain.ledger.compacted(&part).is_none(), "it does not hold all of them");
+    assert!(chain.publish(&both).unwrap());
+    let blocks = |chunk: Option<&Manifest>| chunk.map(|chunk| (chunk.first_block, chunk.last_block));
+    assert_eq!(chain.live().into_iter().map(|chunk| chunk.first_block).collect::<Vec<_>>(), [0, 10, 30]);
+    assert_eq!(blocks(chain.live_from(12, 0)), Some((10, 29)));
+    assert_eq!(blocks(chain.live_from(1, 30)), Some((30, 39)));
+    assert_eq!(blocks(chain.live_from(41, 0)), None);
+    assert_eq!((chain.sealed_len(), blocks(chain.head())), (4, Some((30, 39))));
+    let again = Manifest { sequence: 6, previous: chain.last().map(Manifest::digest), ..both };
+    assert!(chain.publish(&again).is_err());
+    assert_eq!(ManifestChain::of(&store).next_after(0).unwrap().len(), 5, "a new reader still opens it");
+}
+
+#[test]
+fn a_manifest_that_breaks_a_rule_is_never_written() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    let first = manifest(None, 0, 9);
+    assert!(chain.publish(&first).unwrap());
+    let good = manifest(Some(&first), 10, 19);
+    let changes: [fn(&mut Manifest); 7] = [
+        |m| m.version = 2,
+        |m| m.sequence = 3,
+        |m| m.previous = Some("0".repeat(64)),
+        |m| m.dataset = "other".to_owned(),
+        |m| m.first_transid += 1,
+        |m| m.first_block -= 1,
+        |m| m.replaces = vec!["0".repeat(64)],
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let mut bad = good.clone();
+        change(&mut bad);
+        bad.chunk = bad.computed_id().unwrap().to_hex();
+        assert!(matches!(chain.publish(&bad), Err(Error::Damaged { .. })), "change {number}");
+        assert_eq!(store.place().list(MANIFESTS, "").unwrap().len(), 1, "change {number}");
+    }
+    assert!(chain.publish(&first).unwrap() && !chain.publish(&manifest(None, 0, 8)).unwrap());
+    assert!(chain.publish(&good).unwrap());
+}
+
+/// Writes the file of the next chunk, and returns its manifest.
+fn upload(chain: &ManifestChain) -> Manifest {
+    let first = chain.head().map_or(0, |head| head.last_block + 1);
+    let mut next = manifest(None, first, first + 9);
+    chain.link(&mut next);
+    chain.store().place().put(&next.object_name("records.parquet"), "rows".into()).unwrap();
+    next
+}
+
+fn seal(chain: &mut ManifestChain) -> Manifest {
+    let next = upload(chain);
+    assert!(chain.publish(&next).unwrap());
+    next
+}
+
+fn begin_and_remove(chain: &mut ManifestChain, drops: &[&Manifest]) {
+    assert!(
+        chain.begin_epoch(drops.iter().map(|chunk| chunk.chunk.clone()).collect(), &Clock::system()).unwrap()
+    );
+    Epoch::read(chain.store(), chain.epoch()).unwrap().unwrap().remove_dead(chain.store()).unwrap();
+}
+
+#[test]
+fn a_stalled_writer_wins_a_removed_number_and_nobody_believes_it() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    seal(&mut chain);
+    begin_and_remove(&mut chain, &[]);
+    let (mut writer, mut reader) = (chain.clone(), chain.clone());
+    let late = Manifest { last_record: "4".repeat(64), ..upload(&writer) };
+    let [_, last] = [seal(&mut chain), seal(&mut chain)];
+    begin_and_remove(&mut chain, &[]);
+    // The manifest before it is the first mark, which stays.
+    assert!(!writer.publish(&late).unwrap());
+    assert_eq!(store.manifest(late.sequence).unwrap(), Some(late));
+    reader.refresh().unwrap();
+    assert_eq!([writer.head(), reader.head()], [Some(&last); 2]);
+}
+
+#[test]
+fn a_chunk_that_was_written_in_an_earlier_epoch_is_refused_and_removed() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    let (first, second) = (seal(&mut chain), seal(&mut chain));
+    let orphan = upload(&chain);
+    store.place().put("chunks/mine/notes.txt", "kept".into()).unwrap();
+    begin_and_remove(&mut chain, &[&first]);
+    let mut late = orphan.clone();
+    chain.link(&mut late);
+    assert!(
+        chain.publish(&Manifest { path: orphan.path, ..late }).unwrap_err().to_string().contains("epoch 1")
+    );
+    assert_eq!(
+        store.place().folders("chunks").unwrap(),
+        [second.path.strip_prefix("chunks/").unwrap(), "mine"]
+    );
+}
+
+#[test]
+fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_its_chunk() {
+    let place = Arc::new(Counted::default());
+    let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
+    let (mut chain, mut stalled) = (ManifestChain::of(&store), None);
+    for _ in 0..50 {
+        let chunk = seal(&mut chain);
+        begin_and_remove(&mut chain, &[&chunk]);
+        stalled.get_or_insert_with(|| chain.clone());
+        // The hint; the epoch, and a missing one; twice a missing manifest and a missing epoch; a listing.
+        assert_eq!((read(&store, &place), chain.live().len(), chain.head()), ((1, 8), 0, Some(&chunk)));
+    }
+    assert_eq!(place.list(MANIFESTS, "").unwrap().len(), 3, "those up to the first mark, and the last mark");
+    let (mut stalled, before) = (stalled.unwrap(), place.requests.load(Ordering::Relaxed));
+    stalled.refresh().unwrap();
+    assert_eq!((stalled.head(), place.requests.load(Ordering::Relaxed) - before), (chain.head(), 10));
+    place.remove("epochs/recent").unwrap();
+    let mut without_hint = ManifestChain::of(&store);
+    without_hint.refresh().unwrap();
+    assert_eq!(without_hint.epoch(), 50);
+}
+
+#[test]
+fn a_backup_with_later_marks_than_epochs_goes_on() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    for _ in 0..3 {
+        seal(&mut chain);
+        assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
+    }
+    [2, 3].into_iter().for_each(|number| store.place().remove(&format!("epochs/{number:020}.json")).unwrap());
+    store.place().put("epochs/recent", "1".into()).unwrap();
+    let mut restored = ManifestChain::of(&store);
+    restored.refresh().unwrap();
+    let mut reader = restored.clone();
+    seal(&mut restored);
+    begin_and_remove(&mut restored, &[]);
+    reader.refresh().unwrap();
+    assert_eq!((reader.epoch(), reader.live().len()), (4, 4));
+}

@@ -1,0 +1,155 @@
+//! `Entry`: one object in `manifests/`. It adds a chunk, or begins an epoch. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::error::Error;
+use crate::manifest::Manifest;
+use crate::summary::Summary;
+
+/// The version of a mark. A mark has exactly the keys of version 1, so that earlier programs refuse it by its version.
+const MARK_VERSION: u32 = 3;
+const MARK_PATH: &str = "epochs/";
+
+/// A summary stands before the version, which is the last key.
+const SUMMARY_KEY: &str = ",\"summary\":";
+const VERSION_KEY: &str = ",\"version\":";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    Chunk(Box<Manifest>, Option<Summary>),
+    Mark(Mark),
+}
+
+/// Begins an epoch. From here on, the chain takes only chunks whose directories have its number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub(crate) dataset: String,
+    pub(crate) epoch: u64,
+    /// The ids of the chunks that leave the dataset, because they have expired or are lost.
+    pub(crate) drops: Vec<String>,
+    pub(crate) previous: Option<String>,
+    pub(crate) sequence: u64,
+}
+
+impl Entry {
+    /// Parses an entry, and checks that it is consistent.
+    pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Entry, Error> {
+        let unread = |error| Error::damaged(name, format!("no manifest: {error}"));
+        let (manifest, summary): (Manifest, _) = match without_summary(bytes) {
+            Some((rest, summary)) => (
+                serde_json::from_str(&rest).map_err(unread)?,
+                Some(serde_json::from_str(summary).map_err(unread)?),
+            ),
+            None => (serde_json::from_slice(bytes).map_err(unread)?, None),
+        };
+        let epoch = manifest.path.strip_prefix(MARK_PATH).and_then(|number| number.parse().ok());
+        let entry = match epoch.filter(|_| manifest.version == MARK_VERSION) {
+            Some(epoch) => {
+                let Manifest { dataset, replaces, previous, sequence, .. } = manifest;
+                Entry::Mark(Mark { dataset, epoch, drops: replaces, previous, sequence })
+            }
+            None => match manifest.flaw() {
+                Some(flaw) => return Err(Error::damaged(name, flaw)),
+                None => Entry::Chunk(Box::new(manifest), summary),
+            },
+        };
+        if entry.encode() == bytes {
+            Ok(entry)
+        } else {
+            Err(Error::damaged(name, "it is not in canonical form"))
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Entry::Mark(mark) => mark.as_manifest().encode(),
+            Entry::Chunk(manifest, None) => manifest.encode(),
+            Entry::Chunk(manifest, Some(summary)) => {
+                let (mut bytes, end) = (manifest.encode(), format!("{VERSION_KEY}{}}}\n", manifest.version));
+                bytes.truncate(bytes.len() - end.len());
+                bytes.extend(SUMMARY_KEY.as_bytes());
+                serde_json::to_writer(&mut bytes, summary).expect("numbers, texts and lists become JSON");
+                bytes.extend(end.as_bytes());
+                bytes
+            }
+        }
+    }
+
+    pub(crate) fn sequence(&self) -> u64 {
+        self.link().0
+    }
+
+    /// Returns its number, the digest of the entry before, and its dataset.
+    pub(crate) fn link(&self) -> (u64, Option<&str>, &str) {
+        match self {
+            Entry::Chunk(chunk, _) => (chunk.sequence, chunk.previous.as_deref(), &chunk.dataset),
+            Entry::Mark(mark) => (mark.sequence, mark.previous.as_deref(), &mark.dataset),
+        }
+    }
+}
+
+impl Mark {
+    fn as_manifest(&self) -> Manifest {
+        Manifest {
+            chunk: String::new(),
+            dataset: self.dataset.clone(),
+            files: BTreeMap::new(),
+            first_block: 0,
+            first_transid: 0,
+            gaps: Vec::new(),
+            last_block: 0,
+            last_hash: None,
+            last_record: String::new(),
+            last_transid: 0,
+            path: format!("{MARK_PATH}{}", self.epoch),
+            previous: self.previous.clone(),
+            replaces: self.drops.clone(),
+            sequence: self.sequence,
+            version: MARK_VERSION,
+        }
+    }
+}
+
+/// Splits the summary off a manifest, if it has one. `Manifest` cannot get a field for it, because it is released.
+fn without_summary(bytes: &[u8]) -> Option<(String, &str)> {
+    let (rest, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
+    // Without a summary, the sequence number comes before the version.
+    let (start, summary) = rest.ends_with('}').then(|| rest.rsplit_once(SUMMARY_KEY))??;
+    Some((format!("{start}{VERSION_KEY}{version}"), summary))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::tests::manifest;
+    use crate::summary::ColumnRange;
+
+    #[test]
+    fn a_summary_keeps_the_keys_sorted_and_the_manifest_as_it_is() {
+        let range = ColumnRange { column: 1, greatest: vec![255], least: Vec::new(), nulls: 2 };
+        let ranges = BTreeMap::from([("records.parquet".to_owned(), vec![range])]);
+        let entry = Entry::Chunk(
+            Box::new(manifest(None, 5, 9)),
+            Some(Summary { appended_ms: [1, 2], ranges, tier: 3 }),
+        );
+        let bytes = entry.encode();
+        assert_eq!(Entry::decode("m", &bytes).unwrap(), entry);
+        assert_eq!(Manifest::decode("m", &bytes).unwrap(), manifest(None, 5, 9));
+        let value: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+        assert_eq!(format!("{value}\n").as_bytes(), bytes);
+        assert_eq!(value["summary"]["ranges"]["records.parquet"][0]["greatest"], "ff");
+        for cut in 0..bytes.len() {
+            assert!(Entry::decode("m", &bytes[..cut]).is_err(), "cut at {cut}");
+        }
+    }
+
+    #[test]
+    fn a_mark_has_the_keys_of_a_manifest_and_is_no_chunk() {
+        let previous = Some("0".repeat(64));
+        let mark =
+            Entry::Mark(Mark { dataset: "d".to_owned(), epoch: 7, drops: Vec::new(), previous, sequence: 2 });
+        assert_eq!(Entry::decode("m", &mark.encode()).unwrap(), mark);
+        assert_eq!(serde_json::from_slice::<Manifest>(&mark.encode()).unwrap().version, 3);
+        assert!(Manifest::decode("m", &mark.encode()).unwrap_err().to_string().contains("begins epoch 7"));
+    }
+}

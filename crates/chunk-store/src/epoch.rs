@@ -1,0 +1,170 @@
+//! `Epoch`: the state of a chain when an epoch began. Readers begin with the newest one, so that everything before it
+//! can be removed.
+//!
+//! Its object is written once, and before the next epoch begins. It is emptied later, but never removed: a process
+//! learns from the next epoch's object that the manifests which it has read or written may not count.
+
+use std::time::UNIX_EPOCH;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::manifest::Manifest;
+use crate::store::Store;
+use crate::summary::Summary;
+
+pub(crate) const EPOCHS: &str = "epochs";
+
+/// Has the number of a recent epoch. It only saves requests, and may be behind.
+const HINT: &str = "epochs/recent";
+const HINT_BYTES_MAX: u64 = 64;
+
+/// Room for some hundred thousand chunks.
+const BYTES_MAX: u64 = 1 << 30;
+
+pub(crate) const VERSION: u32 = 1;
+
+/// The state of a chain right after the mark that began an epoch. The fields are sorted by name, because the JSON is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Epoch {
+    /// The live chunks in order.
+    pub(crate) chunks: Vec<(Manifest, Option<Summary>)>,
+    /// The BLAKE3 of the mark.
+    pub(crate) digest: String,
+    /// The number of the first mark of the store. It and all manifests before it stay, so that an earlier program
+    /// wins no number, and stops there.
+    pub(crate) first_mark: u64,
+    /// The last sealed chunk, whose files may be gone.
+    pub(crate) head: Manifest,
+    /// The number of the mark.
+    pub(crate) mark: u64,
+    pub(crate) number: u64,
+    pub(crate) version: u32,
+    /// When the object was written, by its writer's clock.
+    pub(crate) written_ms: u64,
+}
+
+pub(crate) fn epoch_name(number: u64) -> String {
+    format!("{EPOCHS}/{number:020}.json")
+}
+
+impl Epoch {
+    /// Reads the object of an epoch. `None` if it is not there, or was emptied.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`]; [`Error::Store`].
+    pub fn read(store: &Store, number: u64) -> Result<Option<Epoch>, Error> {
+        let bytes = store.place().get(&epoch_name(number), BYTES_MAX)?;
+        bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Epoch::decode(number, &bytes)).transpose()
+    }
+
+    /// Reads the newest epoch, if it is a later one than `known`.
+    pub(crate) fn newest(store: &Store, known: u64) -> Result<Option<Epoch>, Error> {
+        let get = |number: u64| store.place().get(&epoch_name(number), BYTES_MAX);
+        let Some(mut bytes) = get(known + 1)? else { return Ok(None) };
+        let mut number = known + 1;
+        if bytes.is_empty()
+            && let Some(recent) = Epoch::hint(store)?.filter(|recent| *recent > number)
+        {
+            (number, bytes) = (recent - 1, Bytes::new());
+        }
+        while let Some(newer) = get(number + 1)? {
+            (number, bytes) = (number + 1, newer);
+        }
+        if bytes.is_empty() {
+            return Err(Error::damaged(
+                epoch_name(number + 1),
+                "it is missing, and the epoch before is over",
+            ));
+        }
+        Epoch::decode(number, &bytes).map(Some)
+    }
+
+    /// Returns the number of a recent epoch. `None` if the store names none.
+    pub(crate) fn hint(store: &Store) -> Result<Option<u64>, Error> {
+        let bytes = match store.place().get(HINT, HINT_BYTES_MAX) {
+            // Credentials for a store without epochs need not cover it. A chain finds the epochs without it too.
+            Err(error) if !error.is_transient() => None,
+            read => read?,
+        };
+        let number = bytes.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok());
+        Ok(number.filter(|number| (1..u64::MAX / 2).contains(number)))
+    }
+
+    /// Writes its object, unless somebody else has.
+    pub(crate) fn write(mut self, store: &Store, clock: &host::Clock) -> Result<(), Error> {
+        let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.written_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+        let mut bytes = serde_json::to_vec(&self).expect("numbers, texts and lists become JSON");
+        bytes.push(b'\n');
+        assert_eq!(Epoch::decode(self.number, &bytes)?, self, "an epoch decodes to itself");
+        store.place().put_new(&epoch_name(self.number), bytes.into())?;
+        self.write_hint(store)
+    }
+
+    pub(crate) fn write_hint(&self, store: &Store) -> Result<(), Error> {
+        if Epoch::hint(store)? >= Some(self.number) {
+            return Ok(());
+        }
+        store.place().put(HINT, format!("{}\n", self.number).into())
+    }
+
+    /// Returns when it began, in milliseconds since 1970 by the clock of some process.
+    pub fn began_ms(&self) -> u64 {
+        self.written_ms
+    }
+
+    /// Returns the sequence number of the mark that began it.
+    pub fn mark(&self) -> u64 {
+        self.mark
+    }
+
+    fn decode(number: u64, bytes: &[u8]) -> Result<Epoch, Error> {
+        #[derive(Deserialize)]
+        struct Version {
+            version: u32,
+        }
+        let damaged = |what: String| Error::damaged(epoch_name(number), what);
+        let epoch: Epoch =
+            serde_json::from_slice(bytes).map_err(|error| match serde_json::from_slice(bytes) {
+                Ok(Version { version }) if version != VERSION => damaged(unknown(version)),
+                _ => damaged(format!("no epoch: {error}")),
+            })?;
+        epoch.flaw(number).map_or(Ok(epoch), |flaw| Err(damaged(flaw)))
+    }
+
+    fn flaw(&self, number: u64) -> Option<String> {
+        let live = || self.chunks.iter().map(|(chunk, _)| chunk);
+        let is_before = |(one, next): (&Manifest, &Manifest)| {
+            one.last_transid < next.first_transid && one.last_block < next.first_block
+        };
+        let fits =
+            |chunk: &Manifest| chunk.sequence < self.mark && chunk.last_transid <= self.head.last_transid;
+        if self.version != VERSION {
+            Some(unknown(self.version))
+        } else if self.number != number {
+            Some(format!("it says that it is epoch {}", self.number))
+        } else if !(live().zip(live().skip(1)).all(is_before) && live().chain([&self.head]).all(fits)) {
+            Some("its chunks do not follow each other".to_owned())
+        } else {
+            live().chain([&self.head]).find_map(Manifest::flaw)
+        }
+    }
+}
+
+fn unknown(version: u32) -> String {
+    format!("version {version} is not known; this program reads {VERSION}")
+}
+
+impl Store {
+    /// Returns true if manifests may have been removed from the store. Then only a
+    /// [`ManifestChain`](crate::ManifestChain) can say which ones count.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn has_epochs(&self) -> Result<bool, Error> {
+        Ok(Epoch::hint(self)?.is_some())
+    }
+}

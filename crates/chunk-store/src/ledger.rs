@@ -1,0 +1,201 @@
+//! `Ledger`: what the entries of a chain add up to, and the rules that the next one has to follow. Pure.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::entry::{Entry, Mark};
+use crate::epoch::{Epoch, VERSION};
+use crate::manifest::{Manifest, manifest_name, split_epoch};
+use crate::summary::Summary;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ledger {
+    /// By their sequence numbers: those of the epoch that it began with, and all later ones.
+    pub(crate) manifests: Vec<Manifest>,
+    /// By the directories of their chunks.
+    pub(crate) summaries: HashMap<String, Arc<Summary>>,
+    /// The number and the digest of the last entry.
+    pub(crate) length: u64,
+    pub(crate) digest: Option<String>,
+    /// The indices in `manifests` of the sealed chunks. The others are compactions.
+    pub(crate) sealed: Vec<usize>,
+    /// The indices of the chunks that make up the dataset, in the order of their blocks and records.
+    pub(crate) live: Vec<usize>,
+    /// `None` before the first epoch.
+    pub(crate) start: Option<Start>,
+}
+
+/// The ledger right after the last mark.
+#[derive(Clone, Debug)]
+pub(crate) struct Start {
+    pub(crate) epoch: u64,
+    pub(crate) mark: u64,
+    pub(crate) first_mark: u64,
+    pub(crate) digest: String,
+    head: usize,
+    live: Vec<usize>,
+}
+
+impl Ledger {
+    /// Returns the ledger at the beginning of an epoch.
+    pub(crate) fn at(Epoch { chunks, digest, first_mark, head, mark, number, .. }: Epoch) -> Ledger {
+        let (order, head_sequence): (Vec<u64>, _) =
+            (chunks.iter().map(|(chunk, _)| chunk.sequence).collect(), head.sequence);
+        let (mut manifests, mut summaries) = (vec![head], HashMap::new());
+        for (chunk, summary) in chunks {
+            summaries.extend(summary.map(|summary| (chunk.path.clone(), Arc::new(summary))));
+            manifests.push(chunk);
+        }
+        manifests.sort_by_key(|chunk| chunk.sequence);
+        manifests.dedup_by_key(|chunk| chunk.sequence);
+        let place = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
+        let (head, live): (_, Vec<usize>) = (place(head_sequence), order.into_iter().map(place).collect());
+        let start =
+            Start { epoch: number, mark, first_mark, digest: digest.clone(), head, live: live.clone() };
+        Ledger {
+            manifests,
+            summaries,
+            length: mark,
+            digest: Some(digest),
+            sealed: vec![head],
+            live,
+            start: Some(start),
+        }
+    }
+
+    /// Returns the state at which the present epoch began.
+    pub(crate) fn epoch_start(&self) -> Option<Epoch> {
+        let Start { epoch, mark, first_mark, digest, head, live } = self.start.clone()?;
+        let chunks = live.into_iter().filter_map(|place| self.manifests.get(place));
+        let chunks = chunks
+            .map(|chunk| (chunk.clone(), self.summaries.get(&chunk.path).map(|own| Summary::clone(own))));
+        let (chunks, head) = (chunks.collect(), self.manifests.get(head)?.clone());
+        Some(Epoch { chunks, digest, first_mark, head, mark, number: epoch, version: VERSION, written_ms: 0 })
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.start.as_ref().map_or(0, |start| start.epoch)
+    }
+
+    pub(crate) fn head(&self) -> Option<&Manifest> {
+        // A compaction contains old records only, so it is never the head, even if its manifest is the last.
+        self.manifests.get(*self.sealed.last()?)
+    }
+
+    pub(crate) fn numbered(&self, sequence: u64) -> Option<&Manifest> {
+        self.manifests.get(self.manifests.binary_search_by_key(&sequence, |chunk| chunk.sequence).ok()?)
+    }
+
+    /// Adds an entry with this digest, or says which rule it breaks.
+    pub(crate) fn take(&mut self, entry: Entry, digest: String) -> Result<(), String> {
+        let replaced = self.check(&entry)?;
+        match entry {
+            Entry::Chunk(manifest, summary) => {
+                let place = self.manifests.len();
+                self.sealed.extend(manifest.replaces.is_empty().then_some(place));
+                self.live.splice(replaced, [place]);
+                self.summaries.extend(summary.map(|summary| (manifest.path.clone(), Arc::new(summary))));
+                self.manifests.push(*manifest);
+            }
+            Entry::Mark(Mark { epoch, drops, sequence, .. }) => {
+                let drops: HashSet<String> = drops.into_iter().collect();
+                self.live.retain(|place| {
+                    self.manifests.get(*place).is_some_and(|chunk| !drops.contains(&chunk.chunk))
+                });
+                let first_mark = self.start.as_ref().map_or(sequence, |start| start.first_mark);
+                let (head, live) = (self.sealed.last().copied().unwrap_or(0), self.live.clone());
+                self.start =
+                    Some(Start { epoch, mark: sequence, first_mark, digest: digest.clone(), head, live });
+            }
+        }
+        (self.length, self.digest) = (self.length + 1, Some(digest));
+        Ok(())
+    }
+
+    /// Returns the range of `live` that an entry replaces, or which rule it breaks.
+    pub(crate) fn check(&self, entry: &Entry) -> Result<Range<usize>, String> {
+        let ((sequence, previous, dataset), next) = (entry.link(), self.length + 1);
+        if sequence != next {
+            return Err(format!("its sequence number is {sequence}, and {next} comes next"));
+        }
+        if previous != self.digest.as_deref() {
+            return Err(format!(
+                "it does not follow {}: one of the two was replaced",
+                manifest_name(self.length)
+            ));
+        }
+        if let Some(last) = self.manifests.last().filter(|last| last.dataset != dataset) {
+            return Err(format!("it is of the dataset {dataset:?}, the others of {:?}", last.dataset));
+        }
+        match entry {
+            Entry::Chunk(_, Some(_)) if self.start.is_none() => {
+                Err("it has a summary before the first epoch".to_owned())
+            }
+            Entry::Chunk(manifest, _) => self.check_chunk(manifest),
+            Entry::Mark(mark) => self.check_mark(mark).map(|()| 0..0),
+        }
+    }
+
+    fn check_chunk(&self, manifest: &Manifest) -> Result<Range<usize>, String> {
+        if let Some(last) = self.manifests.last().filter(|last| last.version != manifest.version) {
+            return Err(format!("it has version {}, and the others have {}", manifest.version, last.version));
+        }
+        if split_epoch(&manifest.path).map_or(0, |(_, epoch)| epoch) != self.epoch() {
+            return Err(format!("its directory is not one of epoch {}", self.epoch()));
+        }
+        if !manifest.replaces.is_empty() {
+            return self
+                .compacted(manifest)
+                .ok_or_else(|| "it does not hold exactly what it replaces".to_owned());
+        }
+        let is_after = |head: &Manifest| {
+            manifest.first_transid == head.last_transid.saturating_add(1)
+                && manifest.first_block > head.last_block
+        };
+        match self.head() {
+            Some(head) if !is_after(head) => {
+                Err(format!("it does not begin after record {}", head.last_transid))
+            }
+            _ => Ok(self.live.len()..self.live.len()),
+        }
+    }
+
+    fn check_mark(&self, mark: &Mark) -> Result<(), String> {
+        let live: HashSet<&String> =
+            self.live.iter().filter_map(|place| Some(&self.manifests.get(*place)?.chunk)).collect();
+        if mark.epoch != self.epoch() + 1 {
+            Err(format!("it begins epoch {}, and {} comes next", mark.epoch, self.epoch() + 1))
+        } else if self.head().is_none_or(|head| split_epoch(&head.path).is_none()) {
+            Err("an epoch needs a sealed chunk in Loghold's layout".to_owned())
+        } else if !mark.drops.iter().all(|id| live.contains(id)) {
+            Err("it drops a chunk that is not live".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns true if a manifest would come next, but that it is a compaction of chunks of which some are
+    /// replaced already.
+    pub(crate) fn has_lost_race(&self, manifest: &Manifest) -> bool {
+        let replaced: BTreeSet<&String> = self.manifests.iter().flat_map(|known| &known.replaces).collect();
+        manifest.previous == self.digest && manifest.replaces.iter().any(|id| replaced.contains(id))
+    }
+
+    /// Returns the range of `live` that a compaction replaces. `None` unless it covers exactly the records
+    /// of these chunks.
+    pub(crate) fn compacted(&self, manifest: &Manifest) -> Option<Range<usize>> {
+        let chunk = |place: &usize| self.manifests.get(*place);
+        let is_before =
+            |place: &usize| chunk(place).is_some_and(|chunk| chunk.first_block < manifest.first_block);
+        let begin = self.live.partition_point(is_before);
+        let places = begin..begin.checked_add(manifest.replaces.len())?;
+        let replaced: Vec<&Manifest> = self.live.get(places.clone())?.iter().filter_map(chunk).collect();
+        let named: BTreeSet<&String> = manifest.replaces.iter().collect();
+        let (first, last) = (replaced.first()?, replaced.last()?);
+        let is_whole = replaced.iter().all(|chunk| named.contains(&chunk.chunk))
+            && (first.first_block, first.first_transid) == (manifest.first_block, manifest.first_transid)
+            && (last.last_block, last.last_transid) == (manifest.last_block, manifest.last_transid);
+        is_whole.then_some(places)
+    }
+}

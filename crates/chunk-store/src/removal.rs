@@ -1,0 +1,52 @@
+//! Removes what was dead when an epoch began: replaced, expired and erased chunks, orphans, and old manifests.
+//!
+//! The chain refuses a chunk whose directory names an earlier epoch. So what was dead then stays dead, however late
+//! this runs. A listing that is cut short only leaves more for the next time.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+
+use crate::epoch::{Epoch, epoch_name};
+use crate::error::Error;
+use crate::manifest::{CHUNKS, MANIFESTS, manifest_name, sequence_of, split_epoch};
+use crate::store::Store;
+
+impl Epoch {
+    /// Removes the objects of earlier epochs that this one does not need. Queries that began before it may fail
+    /// then. Several processes may do this at once.
+    ///
+    /// # Errors
+    /// [`Error::Store`]. The call can be repeated.
+    pub fn remove_dead(&self, store: &Store) -> Result<(), Error> {
+        let place = store.place();
+        self.write_hint(store)?;
+        let live: HashSet<&str> = self.chunks.iter().map(|(chunk, _)| chunk.path.as_str()).collect();
+        for path in place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}")) {
+            if split_epoch(&path).is_some_and(|(_, epoch)| epoch < self.number)
+                && !live.contains(path.as_str())
+            {
+                place.remove_folder(&path)?;
+            }
+        }
+        let names = place.list(MANIFESTS, &format!("{:020}.json", self.first_mark))?;
+        for sequence in
+            names.iter().filter_map(|name| sequence_of(name)).filter(|sequence| *sequence < self.mark)
+        {
+            place.remove(&manifest_name(sequence))?;
+        }
+        let mut first_full = self.number;
+        while first_full > 1 && is_full(store, first_full - 1)? {
+            first_full -= 1;
+        }
+        // The oldest comes first, so that the next try finds those that a crash has left.
+        (first_full..self.number).try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
+    }
+}
+
+fn is_full(store: &Store, number: u64) -> Result<bool, Error> {
+    match store.place().get(&epoch_name(number), 0) {
+        Err(Error::Damaged { .. }) => Ok(true),
+        read => Ok(read?.is_some_and(|bytes| !bytes.is_empty())),
+    }
+}

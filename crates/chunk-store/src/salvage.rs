@@ -1,0 +1,122 @@
+//! `Salvage`: the chunks that the remaining manifests of a broken chain name. An epoch can begin with them.
+
+use std::collections::BTreeMap;
+
+use host::Clock;
+
+use crate::entry::{Entry, Mark};
+use crate::epoch::{EPOCHS, Epoch, VERSION};
+use crate::error::Error;
+use crate::manifest::{
+    MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
+};
+use crate::place::Created;
+use crate::store::Store;
+use crate::summary::Summary;
+
+/// What is left of a chain that has lost manifests or epochs.
+#[derive(Debug, Default)]
+pub struct Salvage {
+    /// By their first records. Of two with the same record, the later one stays.
+    chunks: BTreeMap<u64, (Manifest, Option<Summary>)>,
+    head: Option<Manifest>,
+    epoch: u64,
+    first_mark: Option<u64>,
+    /// The number and the digest of the last entry.
+    last: (u64, String),
+}
+
+impl Salvage {
+    /// Reads the newest epoch that is whole, and all manifests after it. It writes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Store`]; [`Error::Damaged`] for an object of a later program.
+    pub fn of(store: &Store) -> Result<Salvage, Error> {
+        let epochs: Vec<u64> =
+            store.place().list(EPOCHS, "")?.iter().filter_map(|name| sequence_of(name)).collect();
+        let epoch = epochs.last().copied().max(Epoch::hint(store)?).unwrap_or(0);
+        let mut salvage = Salvage { epoch, ..Salvage::default() };
+        for number in epochs.into_iter().rev() {
+            match unless_damaged(Epoch::read(store, number))? {
+                None => continue,
+                // All earlier ones are empty too.
+                Some(None) => {}
+                Some(Some(Epoch { chunks, digest, first_mark, head, mark, .. })) => {
+                    salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
+                    (salvage.head, salvage.first_mark, salvage.last) =
+                        (Some(head), Some(first_mark), (mark, digest));
+                }
+            }
+            break;
+        }
+        let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
+        for sequence in names.iter().filter_map(|name| sequence_of(name)) {
+            let name = manifest_name(sequence);
+            let bytes =
+                unless_damaged(store.place().get(&name, MANIFEST_BYTES_MAX))?.flatten().unwrap_or_default();
+            salvage.last = (sequence, digest_of(&bytes));
+            if let Some(entry) =
+                unless_damaged(Entry::decode(&name, &bytes))?.filter(|own| own.sequence() == sequence)
+            {
+                salvage.take(entry);
+            }
+        }
+        Ok(salvage)
+    }
+
+    fn take(&mut self, entry: Entry) {
+        match entry {
+            Entry::Mark(Mark { epoch, drops, sequence, .. }) => {
+                self.chunks.retain(|_, (chunk, _)| !drops.contains(&chunk.chunk));
+                self.epoch = self.epoch.max(epoch);
+                self.first_mark.get_or_insert(sequence);
+            }
+            Entry::Chunk(chunk, summary) => {
+                while let Some((first, (other, _))) = self.chunks.range(..=chunk.last_transid).next_back()
+                    && other.last_transid >= chunk.first_transid
+                {
+                    self.chunks.remove(&first.clone());
+                }
+                if self.head.as_ref().is_none_or(|head| head.last_transid < chunk.last_transid) {
+                    self.head = Some(Manifest::clone(&chunk));
+                }
+                self.epoch = self.epoch.max(split_epoch(&chunk.path).map_or(0, |(_, epoch)| epoch));
+                self.chunks.insert(chunk.first_transid, (*chunk, summary));
+            }
+        }
+    }
+
+    /// Returns the chunks in order.
+    pub fn chunks(&self) -> impl Iterator<Item = &Manifest> {
+        self.chunks.values().map(|(chunk, _)| chunk)
+    }
+
+    /// Begins an epoch with these chunks, so that the store can be read again. Returns false if a writer was first.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] if no chunk in Loghold's layout is left; [`Error::Store`].
+    pub fn begin_epoch(self, store: &Store, clock: &Clock) -> Result<bool, Error> {
+        let Some(head) = self.head.filter(|head| split_epoch(&head.path).is_some()) else {
+            return Err(Error::damaged(MANIFESTS, "no manifest of a chunk in Loghold's layout is left"));
+        };
+        let (number, mark) = (self.epoch + 1, self.last.0 + 1);
+        let (dataset, previous) = (head.dataset.clone(), Some(self.last.1));
+        let bytes = Entry::Mark(Mark { dataset, epoch: number, drops: Vec::new(), previous, sequence: mark })
+            .encode();
+        let (digest, first_mark) = (digest_of(&bytes), self.first_mark.unwrap_or(mark));
+        if store.place().put_new(&manifest_name(mark), bytes.into())? == Created::Before {
+            return Ok(false);
+        }
+        let chunks = self.chunks.into_values().collect();
+        let epoch = Epoch { chunks, digest, first_mark, head, mark, number, version: VERSION, written_ms: 0 };
+        epoch.write(store, clock).map(|()| true)
+    }
+}
+
+/// Turns damage into `None`. What a later program wrote is no damage, and must not be given up.
+fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Damaged { what, .. }) if !what.contains("is not known") => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,56 @@
+//! `Appended`: when the records of a chunk were appended.
+
+use std::collections::HashMap;
+
+use chunk_store::{Error, Manifest, ManifestChain, Summary};
+
+use crate::maintain::tiers::LAST_TIER;
+use crate::seal::publishing::unix_ms;
+
+/// The times of the chunks that were sealed before the first epoch, by their directories. Their manifests have none,
+/// so the store's time of their files counts, which is later than any of their records.
+#[derive(Debug, Default)]
+pub(crate) struct Appended(HashMap<String, Option<u64>>);
+
+impl Appended {
+    /// Returns the times of a chunk's first and last record, in milliseconds since 1970. `None` if nobody knows.
+    pub(crate) fn of(&mut self, chain: &ManifestChain, chunk: &Manifest) -> Result<Option<[u64; 2]>, Error> {
+        if let Some(summary) = chain.summary(chunk) {
+            return Ok(Some(summary.appended_ms));
+        }
+        if !self.0.contains_key(&chunk.path) {
+            let times =
+                chain.store().place().list_dated(&chunk.path)?.into_iter().filter_map(|(_, time)| time);
+            self.0.insert(chunk.path.clone(), times.max().map(unix_ms));
+        }
+        Ok(self.0.get(&chunk.path).copied().flatten().map(|time| [time; 2]))
+    }
+
+    /// Returns the summary for a chunk that takes the place of these, without its ranges.
+    pub(crate) fn of_merge(
+        &mut self,
+        chain: &ManifestChain,
+        run: &[Manifest],
+    ) -> Result<Option<Summary>, Error> {
+        let (Some(first), Some(last), true) = (run.first(), run.last(), chain.epoch() > 0) else {
+            return Ok(None);
+        };
+        let known = || run.iter().filter_map(|chunk| chain.summary(chunk));
+        let tier =
+            known().map(|summary| summary.tier).max().unwrap_or(0).saturating_add((run.len() > 1).into());
+        // After a take-over, a later record can have an earlier time.
+        let latest = known().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
+        let times = self.of(chain, first)?.zip(self.of(chain, last)?);
+        Ok(times.map(|([first, _], [_, last])| Summary {
+            appended_ms: [first, last.max(latest)],
+            tier: tier.min(LAST_TIER),
+            ..Summary::default()
+        }))
+    }
+
+    /// Forgets the chunks that are not live any more.
+    pub(crate) fn forget_dead(&mut self, chain: &ManifestChain) {
+        let live = chain.live().into_iter().filter_map(|chunk| self.0.remove_entry(&chunk.path));
+        self.0 = live.collect();
+    }
+}

@@ -1,0 +1,340 @@
+//! `Keeper`: looks after a store. It merges chunks, lets old rows expire, erases rows, and removes dead files.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
+use host::Clock;
+
+use crate::files::shaped::{generation, is_pin_under_way};
+use crate::maintain::appended::Appended;
+use crate::maintain::expiry::Expirer;
+use crate::maintain::graces::Graces;
+use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
+use crate::maintain::steady_time::millis;
+use crate::maintain::tiers::{LAST_TIER, Limits, Piece, next_merge};
+use crate::plan::Plan;
+use crate::plan::upkeep::Upkeep;
+use crate::seal::pinning::take_back_pin;
+use crate::seal::publishing::RACES_MAX;
+use crate::seal::resume_point::expect_dataset;
+
+/// The size of a finished chunk at most. A merge makes it in memory.
+const CHUNK_BYTES_MAX: u64 = 128 << 20;
+
+/// A finished chunk has at most one part in this many of what a table keeps.
+const PARTS_OF_KEPT: u32 = 10;
+
+/// The least and the most time between two epochs while there is a reason for one.
+const EPOCH_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
+
+/// With this many manifests an epoch ends early, because a new reader requests each of them.
+const MANIFESTS_MAX: u64 = 256;
+
+/// How often the keeper looks whether a pin is finished, and after how long without progress it takes the pin back.
+const PIN_EVERY: Duration = Duration::from_secs(5);
+const PIN_STILL_MAX: Duration = Duration::from_mins(30);
+
+/// Looks after a store. Sealers, readers and other keepers may run beside it, and it may be killed at any moment.
+///
+/// The first step gives the store epochs, and released programs refuse it from then on. The methods wait for the
+/// store, and block the thread.
+#[derive(Debug)]
+pub struct Keeper {
+    plan: Plan,
+    upkeep: Upkeep,
+    chain: ManifestChain,
+    clock: Clock,
+    /// Whether the store was found to have the plan's dataset, and all its manifests.
+    is_checked: bool,
+    graces: Graces,
+    expirer: Expirer,
+    /// When expired rows were last looked for.
+    expired_at: Option<Duration>,
+    appended: Appended,
+    /// The first records of chunks that have a column with another type than the chunk before.
+    apart: HashSet<u64>,
+    /// The newest chunk that an unfinished pin has made, and since when it has been that.
+    pin: Option<(Option<u64>, Duration)>,
+}
+
+/// What a step has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Kept {
+    /// The chunk that a merge has made.
+    pub merged: Option<Manifest>,
+    /// How many rows have expired.
+    pub expired: u64,
+    /// Whether dead files were removed.
+    pub has_swept: bool,
+    /// When the next step is due. `None` if there is nothing to do until a chunk is sealed.
+    pub next_in: Option<Duration>,
+}
+
+/// The result of an erasure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Erased {
+    /// How many rows this call has taken out of the tables.
+    pub rows: u64,
+    /// Their files go with the grace of this epoch.
+    pub epoch: u64,
+}
+
+impl Keeper {
+    /// Returns the keeper of a plan's store. Nothing is read yet.
+    pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
+        let (is_checked, graces, expirer, expired_at, appended, apart, pin) = Default::default();
+        let (chain, clock) = (ManifestChain::of(store), clock.clone());
+        Keeper { plan, upkeep, chain, clock, is_checked, graces, expirer, expired_at, appended, apart, pin }
+    }
+
+    /// Takes another grace, or other bounds.
+    pub fn configure(&mut self, upkeep: &Upkeep) {
+        if self.upkeep != *upkeep {
+            (self.upkeep, self.expired_at) = (upkeep.clone(), None);
+        }
+    }
+
+    /// Does what is due, with one merge at most. Each kind of work is tried, even if another has failed.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`]. After any error the step
+    /// can be repeated.
+    pub fn step(&mut self) -> Result<Kept, Error> {
+        self.guarded(Keeper::try_step)
+    }
+
+    /// Takes the rows of some sealed records out of all tables, and begins an epoch. `records` must be in order.
+    ///
+    /// # Errors
+    /// [`Error::Plan`] if a record is not sealed; those of [`Keeper::step`]. The call can be repeated.
+    pub fn erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
+        self.guarded(|keeper| keeper.try_erase(records))
+    }
+
+    /// Returns how long the files stay that were dead when an epoch began. `None` when they are gone.
+    pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
+        let left = |end: Duration| end.saturating_sub(self.clock.monotonic());
+        (self.graces.swept < epoch)
+            .then(|| self.graces.end_of(epoch, self.upkeep.grace).map_or(self.upkeep.grace, left))
+    }
+
+    /// Returns the [version](crate::Dataset::version) of the store, as far as the keeper has read it.
+    pub fn version(&self) -> u64 {
+        self.chain.next_sequence()
+    }
+
+    /// Returns how far the machine's clock has jumped ahead, while rows stay that are too old by it. See
+    /// [`accept_clock`](crate::accept_clock).
+    pub fn expires_late_by(&self) -> Option<Duration> {
+        self.expirer.late_by
+    }
+
+    /// Reads the store before some work, and forgets it if it turns out to be damaged or another one.
+    fn guarded<T>(&mut self, work: impl FnOnce(&mut Keeper) -> Result<T, Error>) -> Result<T, Error> {
+        let done = self.catch_up().and_then(|()| work(self));
+        if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
+            *self = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
+        }
+        done
+    }
+
+    fn catch_up(&mut self) -> Result<(), Error> {
+        self.chain.refresh()?;
+        if !self.is_checked && self.chain.last().is_some() {
+            expect_dataset(&self.plan, &self.chain)?;
+            // A new manifest would take the place of a lost one.
+            Origin::of(&mut self.chain)?.expect_whole()?;
+            self.is_checked = true;
+        }
+        Ok(())
+    }
+
+    fn try_step(&mut self) -> Result<Kept, Error> {
+        let (mut kept, grace) = (Kept::default(), self.upkeep.grace);
+        if !self.is_checked {
+            return Ok(kept);
+        }
+        self.graces.note(&mut self.chain, &self.clock, grace)?;
+        let swept = self.graces.sweep(&self.chain, self.clock.monotonic(), grace);
+        let mut next_at = Some(self.clock.monotonic() + PIN_EVERY);
+        if !self.waits_for_pin()? {
+            let (expired, merged) = (self.end_epoch_if_due(), self.merge());
+            (kept.expired, next_at) = (expired?, self.next_epoch_at());
+            if let Some(merged) = merged? {
+                (kept.merged, next_at) = (merged, Some(Duration::ZERO));
+            }
+        }
+        let next_at = next_at.into_iter().chain(self.graces.end_of(0, grace)).min();
+        Ok(Kept {
+            has_swept: swept?,
+            next_in: next_at.map(|at| at.saturating_sub(self.clock.monotonic())),
+            ..kept
+        })
+    }
+
+    /// Returns whether a pin is being applied. One that was given up would stop all upkeep for ever.
+    fn waits_for_pin(&mut self) -> Result<bool, Error> {
+        let (now, known) = (self.clock.monotonic(), self.pin.take());
+        if !is_pin_under_way(&self.chain) {
+            return Ok(false);
+        }
+        let newest = self.chain.live().into_iter().map(|chunk| (generation(chunk), chunk.sequence)).max();
+        let newest = newest.map(|(_, sequence)| sequence);
+        let (_, since) =
+            *self.pin.insert(known.filter(|(before, _)| *before == newest).unwrap_or((newest, now)));
+        if now.saturating_sub(since) >= PIN_STILL_MAX {
+            take_back_pin(&self.plan, &mut self.chain)?;
+        }
+        Ok(is_pin_under_way(&self.chain))
+    }
+
+    /// Returns the time between two epochs.
+    fn pace(&self) -> Duration {
+        let part = self.upkeep.age_max().map_or(Duration::MAX, |age| age / PARTS_OF_KEPT);
+        self.upkeep.grace.min(part).clamp(EPOCH_EVERY[0], EPOCH_EVERY[1])
+    }
+
+    /// Returns when an epoch may have to begin.
+    fn next_epoch_at(&self) -> Option<Duration> {
+        let for_expiry = match self.expired_at {
+            Some(at) => self.expirer.look_at.map(|look_at| look_at.max(at + self.pace())),
+            None => Some(Duration::ZERO),
+        };
+        let for_manifests = match self.chain.next_sequence() - 1 - self.chain.mark() {
+            0 => None,
+            MANIFESTS_MAX.. => Some(Duration::ZERO),
+            _ => Some(self.graces.reaches(self.pace())),
+        };
+        for_expiry.into_iter().chain(for_manifests).min()
+    }
+
+    /// Returns how many rows have expired.
+    fn end_epoch_if_due(&mut self) -> Result<u64, Error> {
+        let now = self.clock.monotonic();
+        if self.next_epoch_at().is_none_or(|at| at > now) {
+            return Ok(0);
+        }
+        let count = self.expirer.count(&self.chain, (&self.upkeep, &self.clock), &mut self.appended)?;
+        let mut expired: Vec<Manifest> = self.chain.live().into_iter().take(count).cloned().collect();
+        let mut rows = 0;
+        // The last chunk has the columns of the table, so it stays without its rows.
+        if let Some(last) = expired.pop_if(|chunk| Some(&*chunk) == self.chain.last_live()) {
+            rows += self.rewrite(last, Without::Everything)?.unwrap_or(0);
+        }
+        let has_manifests = self.chain.next_sequence() - 1 > self.chain.mark();
+        if !expired.is_empty() || has_manifests {
+            rows += self.begin_epoch(&expired)?.unwrap_or(0);
+        }
+        self.expired_at = Some(now);
+        Ok(rows)
+    }
+
+    /// Sees to it that a new epoch begins, and drops those of some chunks that are still live. Returns how many rows
+    /// it has dropped, or `None` if a pin is in the way.
+    fn begin_epoch(&mut self, expired: &[Manifest]) -> Result<Option<u64>, Error> {
+        let before = self.chain.epoch();
+        for _ in 0..RACES_MAX {
+            if is_pin_under_way(&self.chain) {
+                return Ok(None);
+            }
+            let drops: Vec<&Manifest> = expired.iter().filter(|chunk| self.chain.is_live(chunk)).collect();
+            if (drops.is_empty() && self.chain.epoch() > before)
+                || self
+                    .chain
+                    .begin_epoch(drops.iter().map(|chunk| chunk.chunk.clone()).collect(), &self.clock)?
+            {
+                self.appended.forget_dead(&self.chain);
+                self.graces.note(&mut self.chain, &self.clock, self.upkeep.grace)?;
+                return Ok(Some(rows_in(drops)));
+            }
+        }
+        Err(overtaken("beginning an epoch"))
+    }
+
+    /// Returns `None` if no merge is due, and otherwise the new chunk, unless another writer was first.
+    #[expect(
+        clippy::option_option,
+        reason = "the two mean different things, and one caller takes them apart"
+    )]
+    fn merge(&mut self) -> Result<Option<Option<Manifest>>, Error> {
+        let limits = Limits {
+            bytes_max: self
+                .upkeep
+                .bytes_max()
+                .map_or(u64::MAX, |bytes| bytes / u64::from(PARTS_OF_KEPT))
+                .min(CHUNK_BYTES_MAX),
+            span_ms_max: self.upkeep.age_max().map_or(u64::MAX, |age| millis(age / PARTS_OF_KEPT)),
+        };
+        let (chain, live, mut failure) = (&self.chain, self.chain.live(), None);
+        let pieces =
+            live.iter().zip([None].into_iter().chain(live.iter().map(Some))).map_while(|(chunk, before)| {
+                let times =
+                    if limits.span_ms_max < u64::MAX { self.appended.of(chain, chunk) } else { Ok(None) };
+                Some(Piece {
+                    bytes: chunk.bytes(),
+                    tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
+                    appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
+                    follows: before.is_some_and(|before| are_alike(before, chunk))
+                        && !self.apart.contains(&chunk.first_transid),
+                })
+            });
+        // Before the first epoch, the result would have no tier.
+        let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
+        let Some(merge) = failure.map_or(Ok(merge), Err)? else { return Ok(None) };
+        let chunks = live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
+        let runs = Run::split(chain, chunks)?;
+        let [run] = runs.as_slice() else {
+            self.apart.extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
+            return Ok(Some(None));
+        };
+        let summary = self.appended.of_merge(chain, &run.chunks)?;
+        let summary =
+            summary.map(|own| Summary { tier: if merge.is_last { LAST_TIER } else { own.tier }, ..own });
+        Ok(Some(match run.rewrite(&self.plan, &mut self.chain, Without::Nothing, summary)? {
+            Rewritten::As(merged) => Some(*merged),
+            Rewritten::Needless | Rewritten::Overtaken => None,
+        }))
+    }
+
+    fn try_erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
+        let sealed = self.chain.head().map_or(0, |head| head.last_transid);
+        if let Some(last) = records.last().filter(|last| **last > sealed) {
+            return Err(Error::plan("records", format!("record {last} is not sealed")));
+        }
+        let (mut rest, mut rows, mut races) = (records, 0, 0);
+        while let Some(chunk) = rest.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
+            let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
+            let is_hit = own.last() >= Some(&chunk.first_transid);
+            match if is_hit { self.rewrite(chunk, Without::Records(own))? } else { Some(0) } {
+                Some(erased) => (rest, rows) = (later, rows + erased),
+                None if races == RACES_MAX => return Err(overtaken("erasing rows")),
+                None => races += 1,
+            }
+        }
+        let what = "a pin is being applied, and the rows go when it is finished".to_owned();
+        self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
+        Ok(Erased { rows, epoch: self.chain.epoch() })
+    }
+
+    /// Writes a chunk again without some rows, and returns how many it had. `None` if another writer was first.
+    fn rewrite(&mut self, chunk: Manifest, without: Without<'_>) -> Result<Option<u64>, Error> {
+        let (rows, chunks) = (rows_in([&chunk]), vec![chunk]);
+        let summary = self.appended.of_merge(&self.chain, &chunks)?;
+        let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
+        Ok(match run.rewrite(&self.plan, &mut self.chain, without, summary)? {
+            Rewritten::As(left) => Some(rows - rows_in([&*left])),
+            Rewritten::Needless => Some(0),
+            Rewritten::Overtaken => None,
+        })
+    }
+}
+
+fn overtaken(work: &str) -> Error {
+    Error::Store {
+        what: format!("{work} was given up: other writers were first {RACES_MAX} times"),
+        is_transient: true,
+    }
+}

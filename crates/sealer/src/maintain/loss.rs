@@ -1,0 +1,91 @@
+//! `accept_loss`: gives up the chunks and manifests that somebody else has removed, so that the rest can be read.
+
+use chunk_store::{Error, Manifest, ManifestChain, Salvage, Store};
+use host::Clock;
+
+use crate::files::parquet_file::footer;
+use crate::files::shaped::Shaped;
+use crate::iceberg::static_files::renew_iceberg;
+use crate::seal::publishing::RACES_MAX;
+
+/// What a store has lost.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Loss {
+    /// Why its chain of manifests cannot be read. Nobody knows the rows of a manifest that is gone.
+    pub broken_chain: Option<String>,
+    /// The chunks that lack a file, or have a damaged one, each with the name of such a file.
+    pub chunks: Vec<(Manifest, String)>,
+    /// How many chunks are whole.
+    pub chunks_left: usize,
+}
+
+impl Loss {
+    /// Examines a store, and changes nothing. It reads the end of each file.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn of(store: &Store) -> Result<Loss, Error> {
+        let mut chain = ManifestChain::of(store);
+        match chain.refresh() {
+            Err(broken @ Error::Damaged { .. }) => Ok(Loss {
+                broken_chain: Some(broken.to_string()),
+                ..Loss::among(store, Salvage::of(store)?.chunks())?
+            }),
+            read => {
+                let mut loss = read.and_then(|()| Loss::among(store, chain.live().into_iter()))?;
+                chain.refresh()?;
+                loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
+                Ok(loss)
+            }
+        }
+    }
+
+    /// Returns true if nothing is lost.
+    pub fn is_empty(&self) -> bool {
+        self.broken_chain.is_none() && self.chunks.is_empty()
+    }
+
+    fn among<'a>(store: &Store, chunks: impl Iterator<Item = &'a Manifest>) -> Result<Loss, Error> {
+        let mut loss = Loss::default();
+        for chunk in chunks {
+            let mut tables = chunk.files.keys().filter(|file| file.ends_with(".parquet"));
+            let checked = tables.try_for_each(|file| footer(store, chunk, file).map(drop));
+            match checked.and_then(|()| Shaped::of(store, chunk)) {
+                Ok(_) => loss.chunks_left += 1,
+                Err(Error::Damaged { name, .. }) => loss.chunks.push((chunk.clone(), name)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(loss)
+    }
+}
+
+/// Begins an epoch without the chunks that are lost, and returns what was lost. A chunk goes whole, even if some of its
+/// files are there. Released programs refuse the store afterwards. Nothing changes if nothing is lost.
+///
+/// # Errors
+/// [`Error::Damaged`] if the store cannot have epochs, or no manifest is left; [`Error::Store`].
+pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
+    let loss = Loss::of(store)?;
+    if loss.is_empty() {
+        return Ok(loss);
+    }
+    for _ in 0..RACES_MAX {
+        let mut chain = ManifestChain::of(store);
+        match chain.refresh() {
+            Err(Error::Damaged { .. }) if loss.broken_chain.is_some() => {
+                Salvage::of(store)?.begin_epoch(store, clock)?;
+                continue;
+            }
+            read => read?,
+        }
+        let still_live = loss.chunks.iter().map(|(chunk, _)| chunk).filter(|chunk| chain.is_live(chunk));
+        let drops: Vec<String> = still_live.map(|chunk| chunk.chunk.clone()).collect();
+        if drops.is_empty() || chain.begin_epoch(drops, clock)? {
+            return renew_iceberg(store, chain.mark()).map(|_| loss);
+        }
+    }
+    let what = format!("accepting the loss was given up: other writers were first {RACES_MAX} times");
+    Err(Error::Store { what, is_transient: true })
+}

@@ -1,0 +1,267 @@
+//! Makes one chunk of the rows of one or more, and publishes it in their place. Merges keep all rows, and erasures
+//! leave some out.
+
+use std::collections::{BTreeMap, HashMap};
+use std::mem;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Int64Type, UInt64Type};
+use arrow_array::{ArrayRef, BooleanArray, RecordBatch, new_null_array};
+use arrow_schema::{ArrowError, Field, Schema, SchemaRef};
+use arrow_select::concat::concat_batches;
+use arrow_select::filter::filter_record_batch;
+use chunk_store::{Error, Manifest, ManifestChain, Summary};
+
+use crate::files::field_ids::FieldIds;
+use crate::files::parquet_file::{self, Encoder, PORTION_BYTES, PORTION_ROWS, unread};
+use crate::files::removed::unless_removed;
+use crate::files::shaped::{Shaped, generation};
+use crate::plan::{Plan, TRANSID};
+use crate::rows::tables::Filled;
+use crate::seal::publishing::{Draft, is_still_live};
+use crate::seal::sealing::{Encoding, Files, set_id_and_path, with_shape};
+use crate::shape::{RECORD, conform};
+
+/// Live chunks that follow each other, and whose rows fit into the same files.
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) chunks: Vec<Manifest>,
+    /// Empty for a table that shapes itself.
+    columns: Columns,
+}
+
+/// The columns of each file.
+type Columns = BTreeMap<String, SchemaRef>;
+
+/// The rows to leave out.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Without<'a> {
+    Nothing,
+    /// Those of these records, which are in order.
+    Records(&'a [u64]),
+    /// All of them. The files keep their columns.
+    Everything,
+}
+
+#[derive(Debug)]
+pub(crate) enum Rewritten {
+    As(Box<Manifest>),
+    /// It is one chunk, and has none of the rows to leave out.
+    Needless,
+    /// Another writer has replaced or dropped one of the chunks first.
+    Overtaken,
+}
+
+/// Returns true if two chunks keep their records in the same way. One may lack a file of the other, if the plan has
+/// changed between them.
+pub(crate) fn are_alike(one: &Manifest, other: &Manifest) -> bool {
+    one.raw_file().map(|(name, _)| name) == other.raw_file().map(|(name, _)| name)
+        && generation(one) == generation(other)
+        && one
+            .files
+            .iter()
+            .all(|(name, file)| other.files.get(name).is_none_or(|same| same.kind == file.kind))
+}
+
+/// Returns the number of rows in all files of some chunks.
+pub(crate) fn rows_in<'a>(chunks: impl IntoIterator<Item = &'a Manifest>) -> u64 {
+    chunks.into_iter().flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum()
+}
+
+impl Run {
+    /// Splits chunks that are [alike](are_alike) where a column changes its type, because a file cannot have both.
+    pub(crate) fn split(chain: &ManifestChain, chunks: Vec<Manifest>) -> Result<Vec<Run>, Error> {
+        // Within a generation, a field id keeps its type.
+        if chunks.first().and_then(generation).is_some() {
+            return Ok(vec![Run { chunks, columns: Columns::new() }]);
+        }
+        let (field_ids, mut runs) = (FieldIds::of(chain)?, Vec::<Run>::new());
+        for chunk in chunks {
+            let mut own = Columns::new();
+            for name in chunk.files.keys() {
+                let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
+                let schema = schema.map_err(|error| unless_removed(chain, error))?;
+                field_ids.expect_known(&chunk, name, &schema)?;
+                // Older files have no column numbers, and the new file gets its own.
+                let fields =
+                    schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
+                own.insert(name.clone(), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
+            }
+            match runs.last_mut().and_then(|run| Some((joined(&run.columns, &own)?, run))) {
+                Some((all, run)) => {
+                    run.chunks.push(chunk);
+                    run.columns = all;
+                }
+                None => runs.push(Run { chunks: vec![chunk], columns: own }),
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Makes the new chunk, and publishes it. The summary gets its ranges here.
+    pub(crate) fn rewrite(
+        &self,
+        plan: &Plan,
+        chain: &mut ManifestChain,
+        without: Without<'_>,
+        summary: Option<Summary>,
+    ) -> Result<Rewritten, Error> {
+        let (Some(first), Some(last), true) =
+            (self.chunks.first(), self.chunks.last(), is_still_live(chain, &self.chunks)?)
+        else {
+            return Ok(Rewritten::Overtaken);
+        };
+        let (first_block, first_transid) = (first.first_block, first.first_transid);
+        let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
+        let mut sieve = Sieve { without, left_out: 0 };
+        let files = match generation(last) {
+            Some(_) => self.encode_shaped(chain, &mut sieve, &mut manifest),
+            None => self.encode(chain, &mut sieve, &mut manifest),
+        };
+        let files = match files {
+            Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
+                return Ok(Rewritten::Overtaken);
+            }
+            files => files?,
+        };
+        assert_eq!(rows_in([&manifest]) + sieve.left_out, rows_in(&self.chunks), "every other row is kept");
+        if self.chunks.len() == 1 && sieve.left_out == 0 {
+            return Ok(Rewritten::Needless);
+        }
+        // In SQD's layout the new chunk gets the top directory of the first one.
+        let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first_block);
+        set_id_and_path(plan, &mut manifest, top)?;
+        let published = Draft::new(manifest, files, summary).replace(plan, chain, &self.chunks)?;
+        Ok(published.map_or(Rewritten::Overtaken, |manifest| Rewritten::As(Box::new(manifest))))
+    }
+
+    /// Encodes the rows of a table that shapes itself. Their columns are matched by field id, and twins stay.
+    fn encode_shaped(
+        &self,
+        chain: &ManifestChain,
+        sieve: &mut Sieve<'_>,
+        manifest: &mut Manifest,
+    ) -> Result<Files, Error> {
+        let shaped = Shaped::of(chain.store(), manifest)?;
+        let shaped = shaped
+            .ok_or_else(|| Error::damaged(&manifest.path, "it has a shape, and a manifest of version 1"))?;
+        let (file, schema) = (&shaped.file, shaped.shape.file_schema());
+        let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema));
+        // The first rows decide how the columns are written, so those of small chunks are added together.
+        let (mut waiting, mut size) = (Vec::new(), (0, 0));
+        let mut hand_over = |waiting: Vec<RecordBatch>| {
+            encoder.add(&concat_batches(&schema, &waiting).map_err(|error| unread(file, error))?)
+        };
+        for chunk in &self.chunks {
+            for rows in parquet_file::reader(file, chain.store().read_file(chunk, file)?)? {
+                let rows = rows.and_then(|rows| sieve.sift(conform(&rows, &schema)?, RECORD));
+                let rows = rows.map_err(|error| unread(&chunk.object_name(file), error))?;
+                size = (size.0 + rows.num_rows(), size.1 + rows.get_array_memory_size());
+                waiting.push(rows);
+                if size.0 >= PORTION_ROWS || size.1 >= PORTION_BYTES {
+                    size = (0, 0);
+                    hand_over(mem::take(&mut waiting))?;
+                }
+            }
+        }
+        hand_over(waiting)?;
+        Ok(with_shape(manifest, encoder.finish()?, &shaped))
+    }
+
+    /// Encodes the rows of all chunks by file. Each file has all columns that it has in any of the chunks.
+    fn encode(
+        &self,
+        chain: &ManifestChain,
+        sieve: &mut Sieve<'_>,
+        manifest: &mut Manifest,
+    ) -> Result<Files, Error> {
+        let mut encoding = Encoding::default();
+        let mut field_ids = FieldIds::of(chain)?;
+        field_ids.add_columns(chain, |_| self.columns.clone().into_iter().collect())?;
+        for chunk in &self.chunks {
+            for (name, entry) in &chunk.files {
+                let Some(schema) = self.columns.get(name) else { continue };
+                let mut add =
+                    |batch| encoding.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
+                // A file without rows still has its columns.
+                add(RecordBatch::new_empty(SchemaRef::clone(schema)))?;
+                for batch in parquet_file::reader(name, chain.store().read_file(chunk, name)?)? {
+                    let batch = batch.and_then(|batch| sieve.sift(widened(&batch, schema)?, TRANSID));
+                    add(batch.map_err(|error| unread(name, error))?)?;
+                }
+            }
+        }
+        let (files, entries) = encoding.finish()?;
+        manifest.files = entries;
+        Ok(files)
+    }
+}
+
+/// Leaves rows out, and counts them.
+struct Sieve<'a> {
+    without: Without<'a>,
+    left_out: u64,
+}
+
+impl Sieve<'_> {
+    /// `column` has the numbers of the records.
+    fn sift(&mut self, rows: RecordBatch, column: &str) -> Result<RecordBatch, ArrowError> {
+        let all = rows.num_rows();
+        let kept = match self.without {
+            Without::Nothing => rows,
+            Without::Everything => RecordBatch::new_empty(rows.schema()),
+            Without::Records(records) => {
+                let stays = |record: u64| records.binary_search(&record).is_err();
+                let ids = rows.column(rows.schema().index_of(column)?);
+                let mask = match ids.as_primitive_opt::<Int64Type>() {
+                    Some(ids) => BooleanArray::from_unary(ids, |id| stays(id.cast_unsigned())),
+                    // Stores of the first releases have unsigned numbers.
+                    None => BooleanArray::from_unary(ids.as_primitive::<UInt64Type>(), stays),
+                };
+                filter_record_batch(&rows, &mask)?
+            }
+        };
+        self.left_out += (all - kept.num_rows()) as u64;
+        Ok(kept)
+    }
+}
+
+/// Returns the columns of both; `None` if a column has two types. Where a file lacks a column, it is null.
+fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
+    let mut all = one.clone();
+    for (name, schema) in other {
+        let known = all.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
+        let both = [Schema::clone(known), Schema::clone(schema)];
+        let merged = Schema::try_merge(both.clone()).ok()?;
+        let is_in_both = |field: &Field| both.iter().all(|one| one.field_with_name(field.name()).is_ok());
+        let fields = merged
+            .fields()
+            .iter()
+            .map(|field| Field::clone(field).with_nullable(field.is_nullable() || !is_in_both(field)));
+        *known = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    }
+    Some(all)
+}
+
+fn widened(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
+    let column = |field: &Arc<Field>| match batch.column_by_name(field.name()) {
+        Some(column) => ArrayRef::clone(column),
+        None => new_null_array(field.data_type(), batch.num_rows()),
+    };
+    RecordBatch::try_new(SchemaRef::clone(schema), schema.fields().iter().map(column).collect())
+}
+
+/// Returns the gaps within the chunks and between them.
+fn gaps(run: &[Manifest]) -> Vec<[u64; 2]> {
+    let mut gaps = Vec::new();
+    let mut next = run.first().map_or(0, |chunk| chunk.first_block);
+    for chunk in run {
+        if next < chunk.first_block {
+            gaps.push([next, chunk.first_block - 1]);
+        }
+        gaps.extend(&chunk.gaps);
+        next = chunk.last_block.saturating_add(1);
+    }
+    gaps
+}

@@ -1,0 +1,100 @@
+//! `Upkeep`: how a store is looked after: its chunks are merged, old rows expire, and dead files go.
+
+use std::fmt;
+use std::time::Duration;
+
+use quantity::{parse_age, parse_bytes, show_bytes, show_duration};
+
+/// How a store is looked after. It is the table `[upkeep]` of a plan: see [`Plan::parse_with_upkeep`](crate::Plan).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Upkeep {
+    /// How long dead files stay for the queries that are running. Default one hour.
+    pub grace: Duration,
+    /// Rows expire when they are beyond any of these. By default there are none.
+    pub expire: Vec<Expiry>,
+}
+
+/// A bound for the rows of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Expiry {
+    /// The time since a record was appended.
+    Age(Duration),
+    /// The size of the live files.
+    Bytes(u64),
+}
+
+impl Default for Upkeep {
+    fn default() -> Upkeep {
+        Upkeep { grace: Duration::from_hours(1), expire: Vec::new() }
+    }
+}
+
+impl Upkeep {
+    /// Returns the age at which rows expire.
+    pub fn age_max(&self) -> Option<Duration> {
+        self.expire
+            .iter()
+            .filter_map(|bound| if let Expiry::Age(age) = bound { Some(*age) } else { None })
+            .min()
+    }
+
+    pub(crate) fn bytes_max(&self) -> Option<u64> {
+        self.expire
+            .iter()
+            .filter_map(|bound| if let Expiry::Bytes(bytes) = bound { Some(*bytes) } else { None })
+            .min()
+    }
+}
+
+impl Expiry {
+    /// Reads an age such as `30d`, or a size such as `1TiB`. `None` for `never`.
+    ///
+    /// # Errors
+    /// Says how to write it.
+    pub fn parse(text: &str) -> Result<Option<Expiry>, String> {
+        let text = text.trim();
+        let refused = |why: &str| Err(why.to_owned());
+        match (parse_age(text), parse_bytes(text)) {
+            _ if text == "never" => Ok(None),
+            // A slip here removes rows for good.
+            _ if text.ends_with(['m', 'M']) => {
+                refused("m can mean months, minutes or megabytes: write 90d, 10min or 10MiB")
+            }
+            _ if text.ends_with(|last: char| last.is_ascii_digit()) => {
+                refused("it has no unit: write 30d, or 1TiB")
+            }
+            (Ok(Duration::ZERO), _) | (_, Ok(0)) => {
+                refused("that would keep nothing; `never` keeps all rows")
+            }
+            (Ok(age), _) => Ok(Some(Expiry::Age(age))),
+            (_, Ok(bytes)) => Ok(Some(Expiry::Bytes(bytes))),
+            _ => refused("it is no age such as 30d, no size such as 1TiB, and not `never`"),
+        }
+    }
+}
+
+impl fmt::Display for Expiry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Expiry::Age(age) => f.write_str(&show_duration(*age)),
+            Expiry::Bytes(bytes) => f.write_str(&show_bytes(*bytes)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_that_could_mean_two_things_or_would_keep_nothing_is_refused() {
+        assert_eq!(Expiry::parse("30d"), Ok(Some(Expiry::Age(Duration::from_hours(720)))));
+        assert_eq!(Expiry::parse("1TiB"), Ok(Some(Expiry::Bytes(1 << 40))));
+        assert_eq!(Expiry::parse("never"), Ok(None));
+        for text in ["6m", "6M", "30", "0", "0d", "0GiB", "-1d", "", "forever"] {
+            assert!(Expiry::parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Writes the files of a new chunk, and publishes its manifest beside other writers.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use chunk_store::{Error, Manifest, ManifestChain, Summary};
+
+use crate::files::ranges::ranges_of;
+use crate::plan::Plan;
+use crate::seal::sealing::{Files, reserve_directory};
+
+/// How often another writer may publish first before this one gives up.
+pub(crate) const RACES_MAX: usize = 64;
+
+/// A chunk that is made, and not published yet.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    pub(crate) manifest: Manifest,
+    files: Files,
+    /// Without ranges until a store takes it.
+    summary: Option<Summary>,
+    /// The epoch in which its files were written, and their directory.
+    written: Option<(u64, String)>,
+}
+
+impl Draft {
+    pub(crate) fn new(manifest: Manifest, files: Files, summary: Option<Summary>) -> Draft {
+        Draft { manifest, files, summary, written: None }
+    }
+
+    /// Makes it the next manifest of a chain. Writes its files and reads them back, unless that was done in this
+    /// epoch. Returns false if a new epoch came in the way.
+    pub(crate) fn write_files(&mut self, plan: &Plan, chain: &mut ManifestChain) -> Result<bool, Error> {
+        let (epoch, store, manifest) = (chain.epoch(), chain.store().clone(), &mut self.manifest);
+        chain.link(manifest);
+        if self.written == Some((epoch, manifest.path.clone())) {
+            return Ok(true);
+        }
+        reserve_directory(&store, plan, manifest)?;
+        let mut files = self.files.iter();
+        let written =
+            files.try_for_each(|(name, bytes)| store.place().put(&manifest.object_name(name), bytes.clone()));
+        match written.and_then(|()| store.verify(manifest)) {
+            Ok(()) => self.written = Some((epoch, manifest.path.clone())),
+            // The directory may have been removed as an orphan.
+            Err(error) if !error.is_transient() && chain.refresh().is_ok() && chain.epoch() > epoch => {
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// The commit point. Returns false if another manifest was first.
+    pub(crate) fn publish(&mut self, chain: &mut ManifestChain) -> Result<bool, Error> {
+        if let Some(summary) = self.summary.as_mut().filter(|_| chain.epoch() > 0) {
+            summary.ranges = ranges_of(&self.files)?;
+        }
+        chain.publish_with(&self.manifest, self.summary.as_ref())
+    }
+
+    /// Publishes it in the place of a run of chunks. `None` if another writer has replaced one of them first.
+    pub(crate) fn replace(
+        mut self,
+        plan: &Plan,
+        chain: &mut ManifestChain,
+        run: &[Manifest],
+    ) -> Result<Option<Manifest>, Error> {
+        self.manifest.replaces = run.iter().map(|chunk| chunk.chunk.clone()).collect();
+        for _ in 0..RACES_MAX {
+            if !is_still_live(chain, run)? {
+                return Ok(None);
+            }
+            if self.write_files(plan, chain)? && self.publish(chain)? {
+                return Ok(Some(self.manifest));
+            }
+        }
+        let blocks = format!("{}..={}", self.manifest.first_block, self.manifest.last_block);
+        let what =
+            format!("merging blocks {blocks} was given up: other writers were first {RACES_MAX} times");
+        Err(Error::Store { what, is_transient: true })
+    }
+}
+
+/// Reads the chain to its end, and returns true if these chunks are still part of the dataset.
+pub(crate) fn is_still_live(chain: &mut ManifestChain, run: &[Manifest]) -> Result<bool, Error> {
+    chain.refresh()?;
+    Ok(run.iter().all(|chunk| chain.is_live(chunk)))
+}
+
+/// Returns a time as a summary has it.
+pub(crate) fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
