@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
-use chunk_store::{Error, Store};
+use chunk_store::{Error, ManifestChain, Store};
 
 use crate::board::Board;
 use crate::documents::{Changes, Plan, Planned, Seat, Share, State};
@@ -118,11 +118,21 @@ fn new_chunks(
     match changes.chunks.remove(&planned.url).filter(|added| added.after <= placed) {
         Some(added) => {
             let numbered = added.paths.iter().zip(added.after + 1..);
-            numbered.filter(|(_, number)| *number > placed).for_each(|(path, number)| take(path, number));
+            numbered
+                .filter(|(path, number)| *number > placed && !path.is_empty())
+                .for_each(|(path, number)| take(path, number));
         }
         None if planned.manifests > placed => {
-            let numbers: Vec<u64> = (placed + 1..=planned.manifests).collect();
-            open(&planned.url)?.some_manifests(&numbers, &mut |one| take(&one.path, one.sequence))?;
+            let store = open(&planned.url)?;
+            if store.has_epochs()? {
+                ManifestChain::of(&store)
+                    .next_after(placed)?
+                    .iter()
+                    .for_each(|one| take(&one.path, one.sequence));
+            } else {
+                let numbers: Vec<u64> = (placed + 1..=planned.manifests).collect();
+                store.some_manifests(&numbers, &mut |one| take(&one.path, one.sequence))?;
+            }
         }
         None => {}
     }

@@ -19,7 +19,7 @@ use crate::documents::{
 use crate::judge::{Judge, Patience, Progress};
 
 /// The most chunks of a store that a plan names as new.
-const NEW_CHUNKS_MAX: usize = 4096;
+const NEW_CHUNKS_MAX: u64 = 4096;
 
 /// Makes plans for the workers of a fleet.
 #[derive(Debug)]
@@ -231,7 +231,7 @@ impl Planner {
         let as_before = before.map_or_else(|| vec![Wish::all(1)], |store| store.copies.clone());
         Planned {
             url: chain.store().url().to_owned(),
-            manifests: chain.manifests().len() as u64,
+            manifests: chain.next_sequence() - 1,
             copies: if self.rules.is_empty() { as_before } else { rules.map(|rule| rule.wish).collect() },
         }
     }
@@ -278,11 +278,14 @@ impl Planner {
         let new = stores.iter().filter_map(|store| {
             let after = placed.get(&*store.url).copied().unwrap_or_default();
             let chain = self.stores.iter().find(|chain| chain.store().url() == store.url)?;
-            let new = chain
-                .manifests()
-                .get(usize::try_from(after).ok()?..usize::try_from(store.manifests).ok()?)?;
-            let paths = new.iter().map(|manifest| manifest.path.clone()).collect();
-            (1..=NEW_CHUNKS_MAX).contains(&new.len()).then(|| (store.url.clone(), NewChunks { after, paths }))
+            let numbers = after..store.manifests;
+            // The beginning of an epoch has no chunk, and neither has a manifest that the chain has forgotten.
+            let path = |before: u64| {
+                chain.numbered(before + 1).map(|manifest| manifest.path.clone()).unwrap_or_default()
+            };
+            (1..=NEW_CHUNKS_MAX)
+                .contains(&numbers.end.saturating_sub(after))
+                .then(|| (store.url.clone(), NewChunks { after, paths: numbers.map(path).collect() }))
         });
         new.collect()
     }
@@ -329,7 +332,7 @@ impl Planner {
     /// Returns how many manifests each store had so long ago that their chunks should be in place.
     fn known_for_long(&mut self) -> Vec<u64> {
         let now = self.clock.monotonic();
-        let counts = self.stores.iter().map(|chain| chain.manifests().len() as u64).collect();
+        let counts = self.stores.iter().map(|chain| chain.next_sequence() - 1).collect();
         self.looks.push_back((now, counts));
         while self.looks.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= self.patience.lost) {
             self.looks.pop_front();
@@ -352,19 +355,19 @@ pub fn copies_missing(stores: &[Planned], shares: &[Arc<Share>], present: &[&Bea
     let missing = stores.iter().enumerate().map(|(place, planned)| {
         let wanted = shares.iter().filter_map(|share| share.keeps.get(place)).zip(repeat(1_i64));
         let there = present.iter().filter_map(|beat| beat.holds.get(&planned.url)).zip(repeat(-1));
-        // How many more copies each manifest lacks than the one before it.
-        let mut steps = vec![0_i64; usize::try_from(planned.manifests).unwrap_or_default() + 1];
+        // How many more copies are lacking from each number on than before it.
+        let (mut steps, end) = (Vec::new(), planned.manifests + 1);
         for (numbers, copies) in wanted.chain(there) {
-            for (bound, step) in numbers.bounds().zip([copies, -copies].into_iter().cycle()) {
-                if let Some(sum) = steps.get_mut(usize::try_from(bound).unwrap_or(usize::MAX)) {
-                    *sum += step;
-                }
-            }
+            steps.extend(
+                numbers.bounds().map(|bound| bound.min(end)).zip([copies, -copies].into_iter().cycle()),
+            );
         }
-        let lacking = steps.iter().scan(0_i64, |lacking, step| {
-            *lacking += step;
-            Some(u64::try_from(*lacking).unwrap_or(0))
-        });
+        steps.sort_unstable();
+        let lacking =
+            steps.iter().zip(steps.iter().skip(1)).scan(0_i64, |lacking, ((from, step), (before, _))| {
+                *lacking += step;
+                Some(u64::try_from(*lacking).unwrap_or(0) * (before - from))
+            });
         lacking.sum::<u64>()
     });
     missing.sum()

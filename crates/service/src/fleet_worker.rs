@@ -319,6 +319,16 @@ impl FleetWorker {
                 is_wanted || is_leaving
             });
         }
+        let forgetful: Vec<_> = self.stores.values().filter_map(KnownChunks::forgetful_dataset).collect();
+        let is_dead = |id: &&ChunkId| {
+            self.hold.status(**id).is_some_and(|status| forgetful.contains(&status.dataset_id))
+        };
+        leaving.extend(
+            self.strangers
+                .iter()
+                .filter(is_dead)
+                .map(|id| (*id, self.leaving.get(id).copied().unwrap_or(go_at))),
+        );
         self.leaving = leaving;
     }
 

@@ -1,7 +1,6 @@
 //! `Follower`: keeps a hold equal to what is sealed into a store. New chunks are fetched as they are sealed,
 //! and those that they replace are removed.
 
-use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use data_manager::event::{Event, Watch};
 use data_manager::{ChunkRef, Hold};
 use tokio::time::{Instant, sleep};
 
+use crate::covers::{covers, is_here, outermost, overlaps};
 use crate::error::Error;
 use crate::hot_copy::{HotCopy, held_upto};
 use crate::notice::{Lag, Listener, Notice, Overall};
@@ -24,6 +24,9 @@ const ASK_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause between two requests, while nothing new is sealed into a store whose requests cost
 /// money.
 const ASK_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// After this many requests, the follower checks that the store of a stream is still the same.
+const INTACT_EVERY: u64 = 16;
 
 /// How long the end waits for a replaced chunk that is still in use.
 const KEPT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -63,16 +66,19 @@ pub struct Follower<'a> {
     pause: Duration,
     /// The number of the last manifest that was read.
     sequence: u64,
+    /// The epoch in which the hold was last compared with the live chunks.
+    compared_in: Option<u64>,
+    /// How often the store was asked.
+    asked: u64,
     /// Chunks that have not arrived yet.
     waiting: HashMap<ChunkId, Manifest>,
     /// The chunks that were given up. For this hold, their records are only in the log.
     given_up: HashMap<ChunkId, Manifest>,
-    /// Chunks of the hold that the store has replaced, each with a record of the chunk that replaced it. They are
-    /// removed when the live chunk with that record is here.
-    replaced: HashMap<ChunkId, u64>,
+    /// Chunks of the hold that the store has replaced, or has dropped. Each is removed when a live chunk with some of its
+    /// blocks is here, or at once if none is wanted.
+    replaced: HashMap<ChunkId, BlockRange>,
     /// Chunks of the dataset that the hold had at the start, and that no manifest names: the store may have been
-    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here, or at once if the
-    /// table shapes itself.
+    /// restored from a backup. Each is removed when a live chunk with some of its blocks is here.
     strangers: HashMap<ChunkId, BlockRange>,
     /// The last record of the manifests that were read.
     sealed: u64,
@@ -110,6 +116,8 @@ impl<'a> Follower<'a> {
             overall: Overall { bytes_all: Some(0), ..Overall::default() },
             pause: ASK_PAUSE,
             sequence: 0,
+            compared_in: None,
+            asked: 0,
             waiting: HashMap::new(),
             given_up: HashMap::new(),
             replaced: HashMap::new(),
@@ -252,18 +260,27 @@ impl<'a> Follower<'a> {
         // The manifests of lost chunks were read before, so all manifests are read again.
         let sequence = if self.lost.is_empty() { self.sequence } else { 0 };
         let is_first = !self.has_answered;
+        self.asked += 1;
+        let is_in_doubt = self.asked.is_multiple_of(INTACT_EVERY);
         let asked = tokio::task::spawn_blocking(move || {
             let mut chain = chain.map_or_else(|| ManifestChain::open(&store), Ok)?;
+            if is_in_doubt && let Some(newer) = made_again(&mut chain) {
+                let all = newer.manifests().to_vec();
+                return Ok((newer, Ok(all), true));
+            }
             let checked = if is_first {
                 chain.refresh().and_then(|()| Origin::expect_all_manifests(&mut chain))
             } else {
                 Ok(())
             };
             let read = checked.and_then(|()| chain.next_after(sequence));
-            Ok::<_, chunk_store::Error>((chain, read))
+            Ok::<_, chunk_store::Error>((chain, read, false))
         });
-        let (chain, read) = asked.await.map_err(|error| unread(&error))??;
+        let (chain, read, is_anew) = asked.await.map_err(|error| unread(&error))??;
         self.chain = Some(chain);
+        if is_anew {
+            (self.sequence, self.sealed, self.compared_in) = (0, 0, None);
+        }
         match read {
             Ok(manifests) => {
                 (self.answered_at, self.has_answered) = (Instant::now(), true);
@@ -279,7 +296,7 @@ impl<'a> Follower<'a> {
                 // The log may remove records only if their chunks are really here, so these are checked.
                 let ids = manifests.iter().filter_map(|manifest| id_of(&manifest.chunk)).collect();
                 look_in_task(self.hold, ids).await?;
-                self.want(manifests)
+                self.want(manifests).and_then(|()| self.compare())
             }
             Err(error) => self.bear(error.into(), listener),
         }
@@ -312,16 +329,15 @@ impl<'a> Follower<'a> {
             self.hold.note_dataset(&manifest.dataset);
             // Also if this chunk is replaced itself: the hold may have missed several compactions.
             for old in replaced_by(&manifest) {
-                self.note_replaced(old, manifest.first_transid);
+                self.note_replaced(old);
             }
             let Some(id) = id_of(&manifest.chunk) else { continue };
             self.strangers.remove(&id);
-            let blocks = manifest.first_block..manifest.last_block.saturating_add(1);
-            let wanted = &self.following.blocks;
             let is_live = self.chain.as_ref().is_some_and(|chain| chain.is_live(&manifest));
-            if !(is_live && blocks.start < wanted.end && wanted.start < blocks.end) {
+            if !(is_live && overlaps(&manifest, &self.following.blocks)) {
                 continue;
             }
+            self.replaced.remove(&id);
             self.hold.download_chunk(descriptor(&self.following.store, &manifest)?)?;
             self.overall.chunks_all += 1;
             self.overall.bytes_all =
@@ -331,28 +347,50 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
+    /// Compares the hold with the live chunks, once in each epoch. Manifests say nothing of expired chunks, and some may
+    /// have come and gone. A store without epochs is compared only if its table shapes itself, because other datasets
+    /// may have chunks from elsewhere too.
+    fn compare(&mut self) -> Result<(), Error> {
+        let Some((chain, last)) = self.chain.as_ref().and_then(|chain| Some((chain, chain.last()?))) else {
+            return Ok(());
+        };
+        if self.compared_in == Some(chain.epoch()) || (chain.epoch() == 0 && last.version == 1) {
+            return Ok(());
+        }
+        let (dataset, live) = (dataset(&last.dataset)?, chain.live());
+        let live: HashSet<ChunkId> = live.into_iter().filter_map(|chunk| id_of(&chunk.chunk)).collect();
+        self.compared_in = Some(chain.epoch());
+        self.strangers.clear();
+        for status in self.hold.statuses() {
+            if status.dataset_id == dataset && !live.contains(&status.id) {
+                self.note_replaced(status.id);
+            }
+        }
+        Ok(())
+    }
+
     /// Stops waiting for a chunk that was replaced. If it is here, it stays until its records are here again.
-    fn note_replaced(&mut self, id: ChunkId, record: u64) {
+    fn note_replaced(&mut self, id: ChunkId) {
         if let Some(manifest) = self.waiting.remove(&id).or_else(|| self.given_up.remove(&id)) {
             self.overall.chunks_all -= 1;
             self.overall.bytes_all =
                 self.overall.bytes_all.map(|bytes| bytes.saturating_sub(manifest.bytes()));
             self.overall.chunks_given_up = self.given_up.len();
         }
-        if self.hold.status(id).is_some() {
-            self.replaced.insert(id, record);
+        if let Some(status) = self.hold.status(id) {
+            self.replaced.insert(id, status.block_range);
         }
     }
 
     /// Removes the replaced chunks that are not ready, and those whose records are here in another chunk.
     fn remove_replaced(&mut self) {
-        let (hold, chain) = (self.hold, self.chain.as_ref());
-        let is_ready = |id: ChunkId| hold.get_chunk(id).is_some();
+        let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
         let ready = self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
         let needed = outermost(ready.collect());
-        let is_needless = |id: &ChunkId, record: &mut u64| {
-            let live = chain.and_then(|chain| id_of(&chain.live_from(*record, 0)?.chunk));
-            !needed.contains(id) || live.is_some_and(is_ready)
+        let is_wanted = |live: &&Manifest| overlaps(live, &self.following.blocks);
+        let is_needless = |id: &ChunkId, blocks: &mut BlockRange| {
+            let mut covers = covers(chain, blocks).filter(is_wanted).peekable();
+            !needed.contains(id) || covers.peek().is_none() || covers.any(|live| is_here(hold, live))
         };
         for (id, _) in self.replaced.extract_if(is_needless) {
             hold.delete_chunk(id);
@@ -365,13 +403,8 @@ impl<'a> Follower<'a> {
     /// Removes the chunks that no manifest names, where they would show blocks a second time.
     fn remove_strangers(&mut self, listener: &mut impl Listener) {
         let (hold, Some(chain)) = (self.hold, &self.chain) else { return };
-        // A stream that was removed and made again has the same name. Its table never has chunks from elsewhere.
-        let is_whole = chain.last().is_some_and(|last| last.version > 1);
-        let is_in_the_way = |_: &ChunkId, blocks: &mut BlockRange| {
-            let from = |block: u64| chain.live_from(0, block).filter(|live| live.first_block < blocks.end);
-            let mut live = std::iter::successors(from(blocks.start), |live| from(live.last_block + 1));
-            is_whole || live.any(|live| id_of(&live.chunk).is_some_and(|id| hold.get_chunk(id).is_some()))
-        };
+        let is_in_the_way =
+            |_: &ChunkId, blocks: &mut BlockRange| covers(chain, blocks).any(|live| is_here(hold, live));
         for (id, _) in self.strangers.extract_if(is_in_the_way) {
             let what = format!("chunk {} is removed: the store has other chunks for its blocks", hex_id(&id));
             listener.notice(Notice::Note(what));
@@ -447,11 +480,13 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Returns the chunks that lie in no other one. Two chunks of a store are apart, or one contains the other.
-fn outermost(mut chunks: Vec<(BlockRange, ChunkId)>) -> HashSet<ChunkId> {
-    chunks.sort_unstable_by_key(|(blocks, _)| (blocks.start, Reverse(blocks.end)));
-    chunks.dedup_by(|(inner, _), (outer, _)| inner.end <= outer.end);
-    chunks.into_iter().map(|(_, id)| id).collect()
+/// Returns the chain of a stream that was removed and made again under its name. An empty store does not count, because
+/// it may only be unmounted. A failure is left to the next read.
+fn made_again(chain: &mut ManifestChain) -> Option<ManifestChain> {
+    let is_other = chain.last()?.version > 1 && !chain.is_intact().ok()?;
+    let mut newer = is_other.then(|| ManifestChain::of(chain.store()))?;
+    newer.refresh().and_then(|()| Origin::expect_all_manifests(&mut newer)).ok()?;
+    newer.last().is_some().then_some(newer)
 }
 
 /// Returns the error for a thread that read the store, and panicked.

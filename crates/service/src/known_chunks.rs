@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use chunk_store::{Error, Manifest, Store};
-use data_manager::data_chunk::ChunkId;
+use chunk_store::{Error, Manifest, ManifestChain, Store};
+use data_manager::data_chunk::{ChunkId, DatasetId};
 use fleet::side_by_side;
 
-use crate::sealed_chunk::id_of;
+use crate::sealed_chunk::{dataset, id_of};
 
 /// How many parts of a share are read at the same time.
 const PARTS: usize = 32;
@@ -16,13 +16,15 @@ const PARTS: usize = 32;
 #[derive(Debug)]
 pub(crate) struct KnownChunks {
     store: Store,
+    /// Only for a store with epochs, in which a manifest cannot be read by its number alone.
+    chain: Option<ManifestChain>,
     chunks: BTreeMap<u64, (ChunkId, Manifest)>,
 }
 
 impl KnownChunks {
     /// Returns the list before any chunk is known.
     pub(crate) fn of(store: Store) -> KnownChunks {
-        KnownChunks { store, chunks: BTreeMap::new() }
+        KnownChunks { store, chain: None, chunks: BTreeMap::new() }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -37,11 +39,21 @@ impl KnownChunks {
         self.chunks.iter().map(|(number, (id, _))| (*number, *id))
     }
 
-    /// Reads the manifests with these numbers, unless they are known already.
+    /// Reads the manifests with these numbers, unless they are known already. Chunks that an epoch has dropped since the
+    /// plan was made stay unknown.
     pub(crate) fn learn(&mut self, numbers: impl Iterator<Item = u64>) -> Result<(), Error> {
         let mut new: Vec<u64> = numbers.filter(|number| !self.chunks.contains_key(number)).collect();
         new.sort_unstable();
         new.dedup();
+        if new.is_empty() {
+            return Ok(());
+        }
+        if let Some(chain) = self.chain()? {
+            let found: Vec<Manifest> =
+                new.iter().filter_map(|number| chain.numbered(*number)).cloned().collect();
+            self.take(found);
+            return Ok(());
+        }
         let parts: Vec<&[u64]> = new.chunks(new.len().div_ceil(PARTS).max(1)).collect();
         let read = side_by_side(&parts, |numbers| {
             let mut manifests = Vec::with_capacity(numbers.len());
@@ -53,18 +65,40 @@ impl KnownChunks {
                 }
             }
         })?;
-        read.into_iter().flatten().for_each(|manifest| self.take(manifest));
+        self.take(read.into_iter().flatten());
         Ok(())
     }
 
     /// Searches the whole store for these chunks.
     pub(crate) fn find(&mut self, strangers: &HashSet<ChunkId>) -> Result<(), Error> {
-        let store = self.store.clone();
-        store.each_manifest(&mut |manifest| {
-            if id_of(&manifest.chunk).is_some_and(|id| strangers.contains(&id)) {
-                self.take(manifest);
+        let is_stranger =
+            |manifest: &Manifest| id_of(&manifest.chunk).is_some_and(|id| strangers.contains(&id));
+        let mut found = Vec::new();
+        match self.chain()? {
+            Some(chain) => {
+                found.extend(chain.manifests().iter().filter(|manifest| is_stranger(manifest)).cloned());
             }
-        })
+            None => {
+                self.store.each_manifest(&mut |manifest| found.extend(Some(manifest).filter(is_stranger)))?;
+            }
+        }
+        self.take(found);
+        Ok(())
+    }
+
+    /// Returns the dataset of a store with epochs. Such a store forgets its dead chunks, so a chunk of the dataset that
+    /// [`KnownChunks::find`] did not find is dead.
+    pub(crate) fn forgetful_dataset(&self) -> Option<DatasetId> {
+        dataset(&self.chain.as_ref()?.last()?.dataset).ok()
+    }
+
+    /// Returns the chain, read to its end, if the store has epochs.
+    fn chain(&mut self) -> Result<Option<&ManifestChain>, Error> {
+        if self.chain.is_none() && self.store.has_epochs()? {
+            self.chain = Some(ManifestChain::of(&self.store));
+        }
+        self.chain.iter_mut().try_for_each(ManifestChain::refresh)?;
+        Ok(self.chain.as_ref())
     }
 
     /// Forgets the chunks for which `is_needed` is false.
@@ -72,9 +106,8 @@ impl KnownChunks {
         self.chunks.retain(|_, (id, _)| is_needed(*id));
     }
 
-    fn take(&mut self, manifest: Manifest) {
-        if let Some(id) = id_of(&manifest.chunk) {
-            self.chunks.insert(manifest.sequence, (id, manifest));
-        }
+    fn take(&mut self, manifests: impl IntoIterator<Item = Manifest>) {
+        self.chunks
+            .extend(manifests.into_iter().filter_map(|one| Some((one.sequence, (id_of(&one.chunk)?, one)))));
     }
 }

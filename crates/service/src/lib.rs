@@ -13,6 +13,7 @@
 //! A loop is a future, and stops when it is dropped. What was fetched stays, and the next loop continues with
 //! it.
 
+mod covers;
 mod error;
 mod fleet_worker;
 mod follower;

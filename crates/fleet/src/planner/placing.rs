@@ -73,8 +73,7 @@ impl Planner {
         let mut successors = BTreeMap::new();
         for (start, chain) in self.chains() {
             let planned = self.planned(chain);
-            let place =
-                |manifest: &Manifest| start + usize::try_from(manifest.sequence - 1).unwrap_or_default();
+            let place = |manifest: &Manifest| start + count_before(chain, manifest.sequence);
             let live = chain.live();
             let is_live: BTreeSet<u64> = live.iter().map(|manifest| manifest.sequence).collect();
             for manifest in chain.manifests() {
@@ -82,7 +81,9 @@ impl Planner {
                 if !is_live.contains(&manifest.sequence) {
                     copies = 0;
                     let next = live.partition_point(|live| live.last_block < manifest.first_block);
-                    if let Some(next) = live.get(next) {
+                    // An expired chunk has no successor.
+                    if let Some(next) = live.get(next).filter(|next| next.first_block <= manifest.last_block)
+                    {
                         let pair = [manifest, next]
                             .map(|manifest| u32::try_from(place(manifest)).unwrap_or(u32::MAX));
                         successors.insert(pair[0], pair[1]);
@@ -128,9 +129,8 @@ impl Planner {
                     _ => continue,
                 };
                 let replica = if is_held { replica.held() } else { replica };
-                let last = (*before).min(chain.manifests().len() as u64 + 1);
-                for number in (*from).max(1)..last {
-                    tell(start + usize::try_from(number - 1).unwrap_or_default(), replica);
+                for place in count_before(chain, *from)..count_before(chain, *before) {
+                    tell(start + place, replica);
                 }
             }
         }
@@ -167,4 +167,13 @@ impl Planner {
         }
         shares.into_iter().map(Arc::new).collect()
     }
+}
+
+/// Returns how many of a chain's manifests have lower numbers. In a store with epochs, the numbers have gaps.
+fn count_before(chain: &ManifestChain, number: u64) -> usize {
+    let all = chain.manifests();
+    if chain.epoch() == 0 {
+        return usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX).min(all.len());
+    }
+    all.partition_point(|manifest| manifest.sequence < number)
 }

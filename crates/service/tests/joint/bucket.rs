@@ -16,10 +16,12 @@ use crate::turns::{Fate, Gate};
 pub(crate) const URL: &str = "memory://store";
 pub(crate) const FILE: &str = "records.parquet";
 
+pub(crate) type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
+
 /// The objects. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bucket {
-    objects: Arc<Mutex<BTreeMap<String, Bytes>>>,
+    pub(crate) objects: Objects,
     /// The files of the chunks once more, for engines that list them.
     pub(crate) listed: Arc<InMemory>,
     sealed: Arc<Mutex<Sealed>>,
@@ -86,13 +88,7 @@ impl Bucket {
     }
 
     fn request<T>(&self, work: impl FnOnce() -> T) -> Result<T, Error> {
-        let fate = self.gate.as_ref().map_or(Fate::Well, Gate::request);
-        match fate {
-            Fate::Well => return Ok(work()),
-            Fate::AnswerLost => drop(work()),
-            Fate::Refused | Fate::Killed => {}
-        }
-        Err(Error::Store { what: format!("{fate:?}"), is_transient: true })
+        through(self.gate.as_ref(), work)
     }
 }
 
@@ -134,6 +130,17 @@ impl Place for Bucket {
     fn remove(&self, name: &str) -> Result<(), Error> {
         self.request(|| drop(self.objects().remove(name)))
     }
+}
+
+/// Makes a request when it is the turn of its process.
+pub(crate) fn through<T>(gate: Option<&Gate>, work: impl FnOnce() -> T) -> Result<T, Error> {
+    let fate = gate.map_or(Fate::Well, Gate::request);
+    match fate {
+        Fate::Well => return Ok(work()),
+        Fate::AnswerLost => drop(work()),
+        Fate::Refused | Fate::Killed => {}
+    }
+    Err(Error::Store { what: format!("{fate:?}"), is_transient: true })
 }
 
 /// Returns the number that is the content of a record.

@@ -12,8 +12,9 @@ use data_manager::data_source::{
 use data_manager::{Hold, Options, Parts};
 use host::sim::SimDisk;
 use service::{Error, Follower, Following, HotCopy, Listener, Notice};
+use tokio::runtime::Runtime;
 
-use crate::bucket::{Bucket, URL};
+use crate::bucket::{Objects, URL};
 use crate::turns::{Gate, Start};
 use crate::world::World;
 
@@ -21,9 +22,9 @@ pub(crate) const CONSUMER: &str = "hold";
 
 /// The files of the store, for a hold.
 #[derive(Debug)]
-struct Files {
-    bucket: Bucket,
-    is_calm: bool,
+pub(crate) struct Files {
+    pub(crate) objects: Objects,
+    pub(crate) is_calm: bool,
 }
 
 impl Files {
@@ -39,13 +40,19 @@ impl DataSource for Files {
         let response = if self.withholds(name.rsplit_once('/').unwrap().0) {
             Err(SourceError::new(SourceErrorKind::Permanent, "it is withheld"))
         } else {
-            Ok(FetchResponse::part_of(&self.bucket.objects()[name], request.range))
+            let found = self
+                .objects
+                .lock()
+                .unwrap()
+                .get(name)
+                .map(|bytes| FetchResponse::part_of(bytes, request.range));
+            found.ok_or_else(|| SourceError::new(SourceErrorKind::Permanent, "it is not there"))
         };
         Box::pin(std::future::ready(response))
     }
 }
 
-struct Deaf;
+pub(crate) struct Deaf;
 
 impl Listener for Deaf {
     fn notice(&mut self, _: Notice) {}
@@ -62,18 +69,13 @@ pub(crate) fn follower(world: &World, gate: &Gate, number: usize) {
 
 /// Runs one follower until it is killed or fails. Returns how the next one begins.
 fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<Start> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let files = Arc::new(Files { bucket: world.bucket.clone(), is_calm: world.state().is_calm });
-    let sources = vec![("memory".to_owned(), Arc::clone(&files) as Arc<dyn DataSource>)];
-    let parts =
-        Parts { disks: vec![sim.disk()], sources, runtime: Some(runtime.handle().clone()), clock: None };
-    let hold = Hold::open_with(Options::new("/sim"), parts).unwrap();
-    let following =
-        Following { store: URL.to_owned(), blocks: 0..u64::MAX, patience: Duration::MAX, is_endless: true };
+    let files =
+        Arc::new(Files { objects: Arc::clone(&world.bucket.objects), is_calm: world.state().is_calm });
+    let (runtime, hold) = open_hold(sim, &files);
     let chain = ManifestChain::of(&world.bucket.store_behind(gate));
     let hot_copy = has_log.then(|| HotCopy::of(world.reader(), CONSUMER).unwrap());
     let (mut follower, starts) =
-        (Follower::new(&hold, following, Some(chain), hot_copy), world.before().starts);
+        (Follower::new(&hold, following(), Some(chain), hot_copy), world.before().starts);
     loop {
         let (before, dead) = (world.before(), world.bucket.sealed().dead.clone());
         if before.starts != starts {
@@ -103,6 +105,18 @@ fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<St
     }
 }
 
+pub(crate) fn open_hold(sim: &SimDisk, files: &Arc<Files>) -> (Runtime, Hold) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let sources = vec![("memory".to_owned(), Arc::clone(files) as Arc<dyn DataSource>)];
+    let parts =
+        Parts { disks: vec![sim.disk()], sources, runtime: Some(runtime.handle().clone()), clock: None };
+    (runtime, Hold::open_with(Options::new("/sim"), parts).unwrap())
+}
+
+pub(crate) fn following() -> Following {
+    Following { store: URL.to_owned(), blocks: 0..u64::MAX, patience: Duration::MAX, is_endless: true }
+}
+
 /// Repeats rounds until only withheld chunks are missing, and returns these.
 async fn catch_up(follower: &mut Follower<'_>, hold: &Hold, files: &Files) -> Result<Vec<ChunkId>, Error> {
     loop {
@@ -117,7 +131,7 @@ async fn catch_up(follower: &mut Follower<'_>, hold: &Hold, files: &Files) -> Re
     }
 }
 
-fn expect_no_overlap(hold: &Hold) {
+pub(crate) fn expect_no_overlap(hold: &Hold) {
     let chunks = hold.list_chunks().into_iter().filter_map(|id| hold.get_chunk(id));
     let mut ranges: Vec<_> = chunks.map(|chunk| chunk.block_range()).collect();
     ranges.sort_by_key(|range| range.start);
@@ -136,6 +150,6 @@ fn expect_live_chunks(world: &World, hold: &Hold) {
 }
 
 /// Returns an id as manifests write it.
-fn hex(id: &ChunkId) -> String {
+pub(crate) fn hex(id: &ChunkId) -> String {
     hex_id(id).trim_start_matches("0x").to_owned()
 }

@@ -12,6 +12,7 @@ mod followers;
 mod operator;
 mod stream;
 mod turns;
+mod upkeep;
 mod world;
 
 use std::collections::BTreeMap;

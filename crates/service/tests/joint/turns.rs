@@ -125,6 +125,10 @@ impl Turns {
         process.at = process.stops.recv().unwrap().expect("the process has failed");
     }
 
+    pub(crate) fn is_between_work(&self, process: usize) -> bool {
+        self.processes[process].at == Stop::BeforeWork
+    }
+
     /// Lets a process end the piece of work that it has begun.
     pub(crate) fn finish(&mut self, process: usize) {
         while self.processes[process].at == Stop::BeforeRequest {
