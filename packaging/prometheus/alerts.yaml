@@ -107,6 +107,16 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations: {code: files_missing, summary: "Files of a dataset of {{ $labels.instance }} are missing in its store"}
+      - alert: LogholdUpkeepFailing
+        expr: loghold_condition{code="upkeep_failing"} > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: upkeep_failing, summary: "{{ $labels.instance }} cannot merge, erase or remove files of a dataset"}
+      - alert: LogholdExpiryLate
+        expr: loghold_condition{code="expiry_late"} > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: expiry_late, summary: "Old rows stay, because the clock of {{ $labels.instance }} has jumped ahead"}
       - alert: LogholdRelayStuck
         expr: loghold_condition{code="relay_stuck"} > 0
         for: 2m

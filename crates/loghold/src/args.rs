@@ -123,7 +123,7 @@ pub(crate) enum OutputFormat {
     Json,
     /// One JSON document per line.
     Jsonl,
-    /// Only the bytes of records.
+    /// Only the bytes of records, or the values of a query.
     Raw,
 }
 

@@ -16,9 +16,9 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
     let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
     let prints_records = match &arguments.command {
         Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
-        command => matches!(command, Command::Read(_) | Command::Tail(_)),
+        command => matches!(command, Command::Read(_) | Command::Tail(_) | Command::Sql(_)),
     };
-    // The raw format has nothing but bytes, which makes sense only for records.
+    // The raw format has nothing but bytes, which makes sense only for records and the values of a query.
     if settings.format == OutputFormat::Raw && !prints_records {
         return Err(Failure::usage(
             "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",

@@ -25,6 +25,10 @@ pub enum Concern {
     TableFailing,
     /// Files of sealed chunks are not in the store.
     FilesMissing,
+    /// Merging, expiry, erasure or the removal of dead files fails again and again.
+    UpkeepFailing,
+    /// Old rows stay, because the machine's clock has jumped ahead.
+    ExpiryLate,
     /// A relay has records to send, and confirms none.
     RelayStuck,
     /// A consumer has records to read, and does not move.

@@ -138,8 +138,11 @@ impl Stream {
         }
     }
 
-    /// Makes any change but an append.
-    pub(crate) fn change_and_wait(&self, change: Change) -> Result<Changed, Error> {
+    /// Makes any change but an append, for a caller that is in a thread of its own already.
+    ///
+    /// # Errors
+    /// Those of [`Stream::change`].
+    pub fn change_and_wait(&self, change: Change) -> Result<Changed, Error> {
         let log = &self.0.log;
         match change {
             Change::Append(_) => return Err(Error::Interrupted),

@@ -95,5 +95,11 @@ pub(crate) async fn tend_output(
             }
         }
     };
-    tokio::join!(look, seal);
+    let keep_up = async {
+        loop {
+            let turn = step(&output, |output| output.take_upkeep_turn()).await;
+            output.until_upkeep(turn.unwrap_or(Turn::After(OUTPUT_EVERY))).await;
+        }
+    };
+    tokio::join!(look, seal, keep_up);
 }

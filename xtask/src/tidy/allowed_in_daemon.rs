@@ -161,6 +161,31 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "when each file of a snapshot was named last, and reading one from the disk",
     },
     Allowed {
+        file: "crates/loghold/src/commands/stream/erase.rs",
+        kinds: &[Clocks],
+        reason: "how often the daemon is asked how far an erasure has got",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/dead_copies.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "how often the cache is compared with a bucket, which reads its files",
+    },
+    Allowed {
+        file: "crates/streams/src/named/copies.rs",
+        kinds: &[Locks],
+        reason: "the cache, which is opened after the streams",
+    },
+    Allowed {
+        file: "crates/streams/src/named/erasure.rs",
+        kinds: &[Locks],
+        reason: "the erasures that requests add and a task carries out",
+    },
+    Allowed {
+        file: "crates/streams/src/output/upkeep.rs",
+        kinds: &[Clocks],
+        reason: "the pause until the next step of the keeper",
+    },
+    Allowed {
         file: "crates/streams/src/catalog/bucket.rs",
         kinds: &[Locks],
         reason: "the datasets that were found in a bucket",

@@ -32,6 +32,9 @@ A plan that is written by hand names its blocks, tables and columns:
   records = 100000
   bytes = \"256MiB\"                 # default
   age = \"10m\"
+  [upkeep]                         # merges chunks, and removes dead files
+  grace = \"1h\"                     # default; how long queries may take
+  expire = \"30d\"                   # or \"1TiB\", or both; default \"never\"
   [[table]]
   file = \"records.parquet\"
   columns = \"raw\"                  # the records as they are
@@ -66,8 +69,9 @@ of a column. Values that no column takes are reported with each chunk and by
 --why, unless a raw table keeps their record.
 
 You can stop sealing at any moment: the same command continues, and no
-record is sealed twice. Sealed chunks never change. To seal a log again, or
-into a second dataset, give the plan another `store` and another `consumer`.
+record is sealed twice. To seal a log again, or into a second dataset, give
+the plan another `store` and another `consumer`. Without [upkeep], sealed
+chunks stay for ever. With it, earlier versions of Loghold refuse the store.
 
 If the log has a relay, only the records that it has confirmed are sealed.
 
@@ -180,7 +184,21 @@ pub(crate) enum StoreCommand {
     /// Continue a store with a new, restored or rolled back log, and keep the records of both
     #[command(after_help = CONTINUE_HELP)]
     Continue(ContinueArguments),
-    /// Merge small chunks that follow each other; the old ones stay
+    /// Give up the chunks and manifests that somebody has removed, so that the rest can be read
+    #[command(after_help = LOSS_HELP)]
+    AcceptLoss {
+        #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
+        url: url::Url,
+        /// Do not ask first
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Let rows expire by the clock as it is now, although it has jumped ahead
+    AcceptClock {
+        #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
+        url: url::Url,
+    },
+    /// Merge small chunks once; without [upkeep] in the plan, the old ones stay
     Compact(CompactArguments),
     /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
     Iceberg {
@@ -193,6 +211,10 @@ pub(crate) enum StoreCommand {
 const CHECK_HELP: &str = "\
 The check names each object that is missing or damaged. Sealers and compactions may run beside it.
 Exit codes: 5 when an object is missing or damaged, 6 when the store fails or overwrites objects.";
+
+const LOSS_HELP: &str = "\
+A chunk goes whole, even if some of its files are there. The store has epochs afterwards, so earlier versions of Loghold \
+refuse it. For a named stream, use `loghold stream accept-loss NAME`.";
 
 const CONTINUE_HELP: &str = "\
 The sealed records stay as they are. The records that only this log has follow them in the tables, with the next \

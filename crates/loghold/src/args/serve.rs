@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, ValueHint};
-use quantity::{parse_bytes, parse_duration};
+use quantity::{parse_age, parse_bytes, parse_duration};
 use url::Url;
 
 use crate::args::dir::dir;
 use crate::args::log::KEEP_HELP;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Keep, parse_namespace};
+use streams::{Expire, Keep, parse_namespace};
 
 pub(crate) const SERVE_HELP: &str = "\
 With DIR, the first record that is sent to a name makes a stream and its table:
@@ -71,6 +71,14 @@ pub(crate) struct ServeArguments {
     /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) seal_after: Option<Duration>,
+    #[arg(
+        help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream; repeatable [default: never]"
+    )]
+    #[arg(long, value_name = "[NAME=]BOUND", value_parser = Expire::parse)]
+    pub(crate) expire: Vec<Expire>,
+    /// Keep replaced files for this long, for the queries that are running [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = parse_age)]
+    pub(crate) grace: Option<Duration>,
     /// The namespace of the tables; each daemon of a store has its own [default: default, or as at the first start]
     #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
     pub(crate) namespace: Option<String>,

@@ -30,6 +30,14 @@ If the daemon has --keys, set LOGHOLD_CATALOG_KEY to ACCESS_KEY:SECRET.
 Example:
   loghold sql 'SELECT count(*), sum(total) FROM orders'";
 
+const ERASE_HELP: &str = "\
+The input has values of the column _record: one on each line, or as `loghold sql` prints them with -o json, jsonl or raw.
+
+The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. The log loses these records and all earlier ones, as soon as its consumers have read them. `loghold stream show` has the progress.
+
+Example:
+  loghold sql -o raw \"SELECT _record FROM orders WHERE email = 'a@example.com'\" | loghold stream erase orders --yes";
+
 /// How a command reaches the daemon.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = SERVER_HEADING)]
@@ -124,6 +132,27 @@ pub(crate) enum StreamCommand {
         #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time or local_time")]
         #[arg(value_name = "TYPE")]
         kind: String,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Erase the records whose numbers are on stdin from the table, the store and the log
+    #[command(after_help = ERASE_HELP)]
+    Erase {
+        #[command(flatten)]
+        stream: NamedStream,
+        /// Do not ask first
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Give up the files that somebody has removed from the store, so that the rest of the table answers
+    AcceptLoss {
+        #[command(flatten)]
+        stream: NamedStream,
+        /// Do not ask first
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },

@@ -22,6 +22,8 @@ pub(super) struct File {
     pub(super) dir: Option<Text>,
     pub(super) store: Option<Text>,
     pub(super) seal_after: Option<Text>,
+    pub(super) expire: Several<Text>,
+    pub(super) grace: Option<Text>,
     pub(super) namespace: Option<Text>,
     pub(super) streams_max: Option<Text>,
     pub(super) bucket: Several<Text>,

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
-use quantity::{parse_bytes, parse_duration};
-use streams::{Keep, parse_namespace};
+use quantity::{parse_age, parse_bytes, parse_duration};
+use streams::{Expire, Keep, parse_namespace};
 use toml::Table;
 
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
@@ -107,6 +107,8 @@ fn complete(
     over.one("dir", &mut serve.dir, file.dir, parse_dir)?;
     over.one("store", &mut serve.store, file.store, parse_store)?;
     over.one("seal-after", &mut serve.seal_after, file.seal_after, parse_duration)?;
+    over.all("expire", &mut serve.expire, file.expire, Expire::parse)?;
+    over.one("grace", &mut serve.grace, file.grace, parse_age)?;
     over.one("namespace", &mut serve.namespace, file.namespace, parse_namespace)?;
     over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     over.all("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;

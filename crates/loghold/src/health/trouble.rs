@@ -15,7 +15,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 31] = [
+pub(crate) const CODES: [(&str, &str); 33] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -36,6 +36,8 @@ pub(crate) const CODES: [(&str, &str); 31] = [
     ("records_rejected", TICKET),
     ("table_failing", PAGE),
     ("files_missing", PAGE),
+    ("upkeep_failing", TICKET),
+    ("expiry_late", TICKET),
     ("relay_stuck", PAGE),
     ("consumer_stuck", TICKET),
     ("namespace_lost", PAGE),
@@ -102,9 +104,18 @@ impl From<Condition> for Trouble {
             Concern::TableFailing => {
                 ("table_failing", "`loghold seal --why` and `loghold store check` say more")
             }
-            Concern::FilesMissing => {
-                ("files_missing", "put them back from a backup; `loghold store check` names all of them")
-            }
+            Concern::FilesMissing => (
+                "files_missing",
+                "put them back from a backup, or give them up with `loghold stream accept-loss NAME` or `loghold store accept-loss URL`; `loghold store check` names all of them",
+            ),
+            Concern::UpkeepFailing => (
+                "upkeep_failing",
+                "mend the cause, and it goes on; the daemon needs the right to remove objects",
+            ),
+            Concern::ExpiryLate => (
+                "expiry_late",
+                "if the clock is right, run `loghold store accept-clock URL`; `loghold stream show` has the URL",
+            ),
             Concern::NamespaceLost => (
                 "namespace_lost",
                 "send the producers to the other daemon; `loghold tail` still gets the unsealed records out of the logs here",

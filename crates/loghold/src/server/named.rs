@@ -2,15 +2,19 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use streams::{Identity, IfClaimed, Keep, NamedStreams, Rules, Site, Streams};
+use sealer::Upkeep;
+use streams::{Expire, Identity, IfClaimed, Keep, NamedStreams, Rules, Site, Streams, TableCopies};
 use url::Url;
 
 use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
 use crate::args::serve::{BucketArgument, ServeArguments};
 use crate::exit::{Exit, Failure, Outcome};
+use crate::notes::Notes;
+use crate::server::chosen::Chosen;
 use crate::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
 
 /// The name under which engines read the store of the streams.
@@ -41,6 +45,7 @@ impl Location {
         global: &mut GlobalArguments,
     ) -> Outcome<Option<Location>> {
         let Some(dir) = arguments.dir.clone() else { return expect_no_options(arguments).map(|()| None) };
+        rules(arguments).check().map_err(Failure::usage)?;
         let known = Identity::of(&dir)?.and_then(|identity| identity.claim);
         let known_store = known.as_ref().and_then(|known| Url::parse(known.store.as_ref()?).ok());
         let location = Location {
@@ -97,7 +102,19 @@ impl Location {
     }
 }
 
-pub(super) fn rules(arguments: &ServeArguments) -> Rules {
+/// Applies the settings, and warns of bounds for streams that do not exist: a misspelt name would leave its stream to
+/// the bounds of all.
+pub(super) fn configure(streams: &NamedStreams, chosen: &Chosen, copies: Arc<dyn TableCopies>) {
+    streams.configure(&rules(&chosen.arguments));
+    streams.set_copies(copies);
+    let all = streams.all();
+    let tables = chosen.arguments.expire.iter().filter_map(Expire::table);
+    for table in tables.filter(|table| !all.is_empty() && all.iter().all(|named| named.table() != *table)) {
+        Notes::new(&chosen.settings).say(&format!("--expire names {table}, and there is no such stream yet"));
+    }
+}
+
+fn rules(arguments: &ServeArguments) -> Rules {
     Rules {
         seal_after: arguments.seal_after.unwrap_or(SEAL_AFTER),
         keep: if arguments.keep.is_empty() {
@@ -105,6 +122,8 @@ pub(super) fn rules(arguments: &ServeArguments) -> Rules {
         } else {
             arguments.keep.clone()
         },
+        grace: arguments.grace.unwrap_or(Upkeep::default().grace),
+        expire: arguments.expire.clone(),
         streams_max: arguments.streams_max.unwrap_or(STREAMS_MAX),
     }
 }
@@ -113,6 +132,8 @@ fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
     let options = [
         ("store", arguments.store.is_some()),
         ("seal-after", arguments.seal_after.is_some()),
+        ("expire", !arguments.expire.is_empty()),
+        ("grace", arguments.grace.is_some()),
         ("namespace", arguments.namespace.is_some()),
         ("take-over", arguments.take_over),
         ("streams-max", arguments.streams_max.is_some()),

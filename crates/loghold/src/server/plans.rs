@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use host::locked;
 use quantity::show_duration;
-use sealer::{Error, Plan, Store};
+use sealer::{Error, Plan, Store, Upkeep};
 use streams::{
     Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings, Streams, path_in,
 };
 use url::Url;
 
-use crate::commands::sealing::read_plan;
 use crate::commands::sealing::seal::{
     OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed,
 };
+use crate::commands::sealing::upkeep::upkeep_failed;
+use crate::commands::sealing::{read_plan, read_plan_with_upkeep};
 use crate::config::{Job, Sealer};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
@@ -220,6 +221,15 @@ impl PlanSource for PlanFile {
         plan.map_err(|failure| Error::plan("file", failure.message))
     }
 
+    fn upkeep(&self) -> Result<Option<Upkeep>, Error> {
+        if self.path == Path::new("-") {
+            return Ok(None);
+        }
+        read_plan_with_upkeep(&self.path)
+            .map(|(_, upkeep)| upkeep)
+            .map_err(|failure| Error::plan("file", failure.message))
+    }
+
     fn store(&self, plan: &Plan) -> Result<Store, Error> {
         store_of(plan, &self.chosen, &self.settings)
     }
@@ -235,6 +245,7 @@ impl PlanSource for PlanFile {
             Event::Overtaken => notes.say(OVERTAKEN),
             Event::Unplaced(misfits) => say_misfits(notes, Some(misfits), UNPLACED),
             Event::Retrying(error) => notes.say(&format!("{error}; trying again")),
+            Event::UpkeepFailed(error) => notes.say(&upkeep_failed(error)),
             Event::Failed(error, pause) => {
                 let failure = Failure::from(error.clone());
                 notes.fail(&failure);

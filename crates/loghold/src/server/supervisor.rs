@@ -85,6 +85,9 @@ impl Supervisor {
             runtime,
         );
         let buckets = front.open(&chosen, &worker, None)?;
+        if let Some(named) = &named {
+            named::configure(named, &chosen, front.copies(&buckets));
+        }
         let logs = Logs::open(&chosen, &streams, &Logs::default());
         let engines = front.serve(buckets, logs.served.as_ref(), None);
         let now = Now { chosen, worker, engines, logs };
@@ -170,7 +173,10 @@ impl Supervisor {
         if is_kept && options.limits != before.chosen.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
-        self.daemon.named.iter().for_each(|streams| streams.configure(&named::rules(&chosen.arguments)));
+        self.daemon
+            .named
+            .iter()
+            .for_each(|streams| named::configure(streams, &chosen, self.front.copies(&buckets)));
         let logs = Logs::open(&chosen, &self.daemon.streams, &before.logs);
         let engines = self.front.serve(buckets, logs.served.as_ref(), Some(&before.engines));
         self.daemon.replace(Now { chosen, worker, engines, logs });

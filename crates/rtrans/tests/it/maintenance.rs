@@ -1,6 +1,7 @@
 //! Tests the maintenance of logs: checks, repairs, backups, scrubs. Only the public API is used.
 
 mod ends;
+mod erasing;
 mod importing;
 mod keeping;
 mod one_byte;

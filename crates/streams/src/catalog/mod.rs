@@ -276,7 +276,7 @@ impl Catalog {
         let searching = tokio::spawn(async move {
             let mut searched_at = Arc::clone(&own.searched_at).lock_owned().await;
             if searched_at.is_none_or(|at| clock.monotonic().saturating_sub(at) >= age_max) {
-                let found = search(&*own.store).await;
+                let found = search(&own.store).await;
                 own.note(found.ok(), searched_at.is_none());
                 *searched_at = Some(clock.monotonic());
             }

@@ -1,11 +1,14 @@
 //! Finds the sealed stores in a bucket.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use buckets::Reason;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
-use sealer::Manifest;
+use sealer::{Manifest, Store};
+
+use crate::error::blocking;
 
 /// How deep a store may be in a bucket, counted in folders below the root.
 const DEPTH_MAX: usize = 3;
@@ -28,7 +31,7 @@ pub(super) struct Search {
 }
 
 /// Searches a bucket. A folder that may not be listed is left out.
-pub(super) async fn search(bucket: &dyn ObjectStore) -> Result<Search, Error> {
+pub(super) async fn search(bucket: &Arc<dyn ObjectStore>) -> Result<Search, Error> {
     let (mut search, mut ahead) = (Search::default(), VecDeque::from([(Path::default(), 0)]));
     for _ in 0..FOLDERS_MAX {
         let Some((folder, depth)) = ahead.pop_front() else { break };
@@ -51,16 +54,31 @@ pub(super) async fn search(bucket: &dyn ObjectStore) -> Result<Search, Error> {
 
 /// Returns the name of the dataset in a folder. `None` if nothing is sealed there.
 async fn dataset_in(
-    bucket: &dyn ObjectStore,
+    bucket: &Arc<dyn ObjectStore>,
     folder: &Path,
 ) -> Result<Option<Result<String, String>>, Error> {
     let path = folder.clone().join("manifests").join(FIRST_MANIFEST);
     let found = match bucket.get(&path).await {
         Ok(found) if found.meta.size <= MANIFEST_BYTES_MAX => found,
-        Ok(_) | Err(Error::NotFound { .. }) => return Ok(None),
+        Ok(_) => return Ok(None),
+        Err(Error::NotFound { .. }) => return dataset_without_first(bucket, folder).await,
         Err(error) if Reason::of(&error).is_transient() => return Err(error),
         Err(error) => return Ok(Some(Err(format!("{path}: {}", Reason::of(&error))))),
     };
     let manifest = Manifest::decode(path.as_ref(), &found.bytes().await?);
     Ok(Some(manifest.map(|manifest| manifest.dataset).map_err(|error| error.to_string())))
+}
+
+/// A store with epochs can be read without its first manifest, which a rule of the bucket may have removed.
+async fn dataset_without_first(
+    bucket: &Arc<dyn ObjectStore>,
+    folder: &Path,
+) -> Result<Option<Result<String, String>>, Error> {
+    let (url, bucket) = (format!("s3://searched/{folder}"), Arc::clone(bucket));
+    match blocking(move || Ok(Store::of_client(&url, bucket)?.dataset()?)).await {
+        Err(crate::Error::Tables(error)) if error.is_transient() => {
+            Err(Error::Generic { store: "bucket", source: Box::new(error) })
+        }
+        read => Ok(read.map_err(|error| error.to_string()).transpose()),
+    }
 }

@@ -37,7 +37,9 @@ impl Home {
             ..Options::default()
         };
         match self {
-            Home::Dir(dir) | Home::Own(dir) => Log::open(dir, options),
+            Home::Dir(dir) => Log::open(dir, options),
+            // A file that is used again keeps old records in its unwritten part, where no erasure would find them.
+            Home::Own(dir) => Log::open(dir, options).and_then(|log| log.never_reuse_files().map(|()| log)),
             Home::Simulated(disk) => Log::open_on(disk, clock, Options { threads: Threads::None, ..options }),
         }
     }

@@ -16,10 +16,11 @@ const IDENTITY: &str = "loghold.json";
 const STREAMS: &str = "streams";
 const REMOVED: &str = "removed";
 const DESCRIPTION: &str = "stream.json";
+const ERASURES: &str = "erasures.json";
 const VERSION: u32 = 1;
 
 /// A longer file is none of ours.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Who the daemon of a directory is, and where its tables are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +138,14 @@ impl StreamsDir {
 
     pub(crate) fn describe(&self, table: &str, description: &Description) -> Result<(), Error> {
         self.write(&Path::new(STREAMS).join(table).join(DESCRIPTION), description)
+    }
+
+    pub(crate) fn erasures<T: DeserializeOwned>(&self, table: &str) -> Result<Vec<T>, Error> {
+        Ok(read(&self.disk, &Path::new(STREAMS).join(table).join(ERASURES))?.unwrap_or_default())
+    }
+
+    pub(crate) fn save_erasures(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
+        self.write(&Path::new(STREAMS).join(table).join(ERASURES), &erasures)
     }
 
     /// The commit point of a removal. The folder stays among the removed ones until the store has lost the table too.

@@ -5,30 +5,24 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use host::locked;
-use sealer::{Continuation, Dataset, Pin, Store, continue_store};
+use sealer::Error::{Damaged, Halted};
+use sealer::{Continuation, Dataset, Halt, Loss, Manifest, Pin, Store, Upkeep, accept_loss, continue_store};
 use tokio::sync::Notify;
 
+use crate::change::Change;
 use crate::error::{Error, blocking};
 use crate::log::home::Home;
-use crate::log::keep::Keep;
+use crate::log::trim::Trim;
 use crate::named::claim::Tenure;
 use crate::named::dir::{Description, StreamsDir};
+use crate::named::erasure::Erasures;
 use crate::named::flow::Flow;
+use crate::named::name::table_of;
 use crate::named::plan::{OwnPlan, RECORDS, plan_of};
+use crate::named::rules::Rules;
 use crate::output::{Output, OutputSettings, Sealing};
 use crate::stream::{Stream, StreamSettings};
 use crate::streams::Streams;
-
-/// What holds for all named streams. It can change while they run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rules {
-    /// How long a record waits at most until it is sealed.
-    pub seal_after: Duration,
-    /// What the logs keep of the records that are sealed.
-    pub keep: Vec<Keep>,
-    /// How many streams there can be.
-    pub streams_max: usize,
-}
 
 /// A stream with its name and its one table.
 #[derive(Debug)]
@@ -42,6 +36,7 @@ pub struct NamedStream {
     /// Locked while its settings are changed.
     settings: Mutex<(Description, Rules)>,
     pub(crate) flow: Mutex<Flow>,
+    pub(crate) erasures: Erasures,
     /// Whether its log may keep its file handles.
     pub(crate) is_awake: AtomicBool,
     /// Tells its sealer of new settings, and producers of a new chunk.
@@ -65,6 +60,8 @@ pub struct Figures {
     pub waits: Option<Duration>,
     /// The size of its chunks.
     pub bytes: u64,
+    /// How many chunks it has.
+    pub chunks: usize,
 }
 
 impl NamedStream {
@@ -78,7 +75,7 @@ impl NamedStream {
         let stream = Stream::new(home, streams.objects().scratch(), streams.clock());
         stream.take_settings(settings(&description, rules, &store, &tenure));
         let output = stream.outputs().pop().expect("its settings have one output");
-        let (flow, is_awake, configured, sealed, is_ended) = Default::default();
+        let (flow, erasures, is_awake, configured, sealed, is_ended) = Default::default();
         let (name, settings) = (description.name.clone(), Mutex::new((description, rules.clone())));
         NamedStream {
             name,
@@ -89,6 +86,7 @@ impl NamedStream {
             tenure,
             settings,
             flow,
+            erasures,
             is_awake,
             configured,
             sealed,
@@ -124,14 +122,15 @@ impl NamedStream {
             let sealed: u64 = chunks.flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum();
             let beyond =
                 outlook.first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get()));
-            (sealed + beyond, outlook.dataset.sealed_bytes())
+            (sealed + beyond, outlook.dataset.sealed_bytes(), outlook.dataset.chunks().len())
         });
         Figures {
-            rows: known.map(|(rows, _)| rows),
+            rows: known.map(|(rows, ..)| rows),
             rate: locked(&self.flow).rate(self.stream.log().clock.monotonic()),
             unsealed: backlog.as_ref().map_or(0, |backlog| backlog.records),
             waits: backlog.filter(|backlog| backlog.records > 0).map(|backlog| backlog.waits),
-            bytes: known.map_or(0, |(_, bytes)| bytes),
+            bytes: known.map_or(0, |(_, bytes, _)| bytes),
+            chunks: known.map_or(0, |(.., chunks)| chunks),
         }
     }
 
@@ -150,6 +149,78 @@ impl NamedStream {
         let (plan, store, log) = self.output.parts()?;
         continue_store(&plan, &log, &store, Continuation::default())?;
         Ok(self.output.refresh()?)
+    }
+
+    /// Returns its grace, and when its rows expire.
+    pub fn upkeep(&self) -> Upkeep {
+        self.rules().upkeep_of(&self.table)
+    }
+
+    /// Removes the records of expired rows from the log, as far as the consumers have seen them.
+    pub(crate) fn trim_expired(&self) {
+        let known = self.output.outlook().filter(|_| !self.upkeep().expire.is_empty());
+        let Some((table, next)) = known.and_then(|known| Some((known.dataset, known.first_unsealed?))) else {
+            return;
+        };
+        let has_rows = |chunk: &&Manifest| chunk.files.values().any(|file| file.rows > 0);
+        let (first, last) = (table.chunks().iter().find(has_rows), table.chunks().last());
+        // A log that continues a table has other ids, so the records are counted back from the last sealed one.
+        let sealed_and_kept =
+            first.zip(last).map_or(0, |(first, last)| last.last_transid - first.first_transid + 1);
+        let before = next.get().saturating_sub(sealed_and_kept);
+        if last.is_some() && self.stream.reader().is_ok_and(|log| log.first_id().get() < before) {
+            let trim = Trim { before: Some(before), seen_by_all: true, ..Trim::default() };
+            let _tried_again_and_reported_by_the_log = self.stream.change_and_wait(Change::Trim(trim));
+        }
+    }
+
+    /// Returns what its store has lost.
+    pub(crate) fn loss(&self) -> Result<Loss, Error> {
+        // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
+        let sealed = self
+            .stream
+            .reader()?
+            .consumer_status(&self.output.plan()?.consumer)?
+            .and_then(|own| own.position);
+        let mut loss = Loss::of(&self.store)?;
+        if loss.broken_chain.is_none() {
+            loss.broken_chain = match self.output.refresh() {
+                Err(
+                    error
+                    @ (Damaged { .. } | Halted(Halt::StoreBehind { .. } | Halt::TrimmedUnsealed { .. })),
+                ) => {
+                    // A lost file of the last chunk is among the lost chunks.
+                    Some(error.to_string()).filter(|_| loss.chunks.is_empty())
+                }
+                refreshed => {
+                    let unsealed =
+                        refreshed.map(|()| self.output.outlook().and_then(|known| known.first_unsealed))?;
+                    unsealed
+                        .filter(|first| Some(*first) <= sealed)
+                        .map(|first| format!("those from record {first} on are missing"))
+                }
+            };
+        }
+        Ok(loss)
+    }
+
+    /// Gives up what its store has lost. If the newest chunks are gone with their manifests, it seals again what the
+    /// log still has.
+    pub(crate) fn accept_loss(&self) -> Result<Loss, Error> {
+        self.tenure.expect_own()?;
+        let ((plan, store, log), loss, mut how) =
+            (self.output.parts()?, self.loss()?, Continuation::default());
+        how.accepts_loss = true;
+        if !loss.is_empty() {
+            self.output.without_sealer(|| {
+                accept_loss(&store, &self.stream.log().clock)
+                    .and_then(|_| continue_store(&plan, &log, &store, how))
+            })?;
+        }
+        self.configured.notify_one();
+        self.output.refresh()?;
+        self.output.look();
+        Ok(loss)
     }
 
     pub(crate) fn rules(&self) -> Rules {
@@ -208,7 +279,8 @@ impl NamedStream {
 
 fn settings(description: &Description, rules: &Rules, store: &Store, tenure: &Arc<Tenure>) -> StreamSettings {
     let plan = plan_of(description, store, rules.seal_after);
-    let source = Arc::new(OwnPlan { plan, store: store.clone(), tenure: Arc::clone(tenure) });
+    let upkeep = rules.upkeep_of(&table_of(&description.name));
+    let source = Arc::new(OwnPlan { plan, upkeep, store: store.clone(), tenure: Arc::clone(tenure) });
     let output = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
     StreamSettings { keep: rules.keep.clone(), outputs: vec![output], followers: Vec::new() }
 }

@@ -2,12 +2,15 @@
 //! that shapes itself in one namespace of a store.
 
 mod claim;
+mod copies;
 mod dir;
+mod erasure;
 mod flow;
 mod member;
 mod name;
 mod plan;
 mod room;
+mod rules;
 mod start;
 mod tending;
 mod watching;
@@ -19,7 +22,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use host::locked;
-use sealer::Pin;
+use sealer::{Loss, Pin};
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 use tokio::time::timeout;
 
@@ -31,13 +34,16 @@ use crate::log::home::Home;
 pub use crate::named::claim::IfClaimed;
 use crate::named::claim::Tenure;
 pub(crate) use crate::named::claim::namespaces;
+pub use crate::named::copies::TableCopies;
 pub use crate::named::dir::{Claimed, Identity};
 use crate::named::dir::{Description, StreamsDir};
-pub use crate::named::member::{Figures, NamedStream, Rules};
+pub use crate::named::erasure::{ERASED_MAX, Erasing};
+pub use crate::named::member::{Figures, NamedStream};
 use crate::named::name::expect_stream_name;
 pub use crate::named::name::{parse_namespace, table_of};
 use crate::named::plan::CHUNK_BYTES;
 pub(crate) use crate::named::plan::RECORDS;
+pub use crate::named::rules::{Expire, Rules};
 pub use crate::named::start::Site;
 use crate::named::tending::{Turns, tend};
 use crate::named::watching::{watch_room, watch_store};
@@ -104,7 +110,7 @@ impl NamedStreams {
         let (found, removed) = (dir.streams()?, dir.removals()?.into_iter().collect());
         let (members, unreadable, awake) = Default::default();
         let state = Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, away: None });
-        let (turns, (changing, hasher)) = (Arc::new(Turns::new(site.if_claimed)), Default::default());
+        let (turns, (changing, hasher)) = (Arc::new(Turns::new(&site, &dir)), Default::default());
         let (started, is_started) = tokio::sync::oneshot::channel();
         let watching = Task::start(streams.runtime(), async move {
             let Ok(own) = is_started.await else { return };
@@ -154,6 +160,11 @@ impl NamedStreams {
         if std::mem::replace(&mut locked(&self.0.state).rules, rules.clone()) != *rules {
             self.all().iter().for_each(|named| named.set_rules(rules));
         }
+    }
+
+    /// Says where the daemon has copies of the tables' files. No erasure and no removal is finished before this call.
+    pub fn set_copies(&self, copies: Arc<dyn TableCopies>) {
+        self.0.turns.copies.set(copies);
     }
 
     /// Returns all streams, in the order of their tables.
@@ -296,10 +307,56 @@ impl NamedStreams {
     /// Those of [`NamedStreams::get_or_make`] and of the store. After a failure of the store, the sealer goes on with
     /// the pin.
     pub async fn pin(&self, name: &str, pin: Pin) -> Result<Arc<NamedStream>, Error> {
-        let (own, named) = (self.clone(), self.get_or_make(name).await?);
+        let named = self.get_or_make(name).await?;
+        self.work_on(Arc::clone(&named), |named, dir| named.pin(pin, dir)).await.map(|()| named)
+    }
+
+    /// Begins to erase the records with these numbers in the column `_record`. When this returns, the erasure is durable.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if one of them does not exist yet; those of [`NamedStreams::get`], the disk and the store.
+    pub async fn erase(&self, name: &str, records: Vec<u64>) -> Result<Erasing, Error> {
+        self.0.tenure.expect_not_lost()?;
+        self.work_on(self.get(name)?, |named, dir| {
+            named.begin_erasure(records, dir).and_then(|()| named.erasing(dir))
+        })
+        .await
+    }
+
+    /// Returns how far the erasures of a stream have got.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`] and of the disk.
+    pub async fn erasing(&self, name: &str) -> Result<Erasing, Error> {
+        self.work_on(self.get(name)?, NamedStream::erasing).await
+    }
+
+    /// Returns what the store of a stream has lost.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`] and of the store.
+    pub async fn loss(&self, name: &str) -> Result<Loss, Error> {
+        self.work_on(self.get(name)?, |named, _| named.loss()).await
+    }
+
+    /// Gives up what the store of a stream has lost, so that the rest of its table answers.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`] and of the store.
+    pub async fn accept_loss(&self, name: &str) -> Result<Loss, Error> {
+        self.work_on(self.get(name)?, |named, _| named.accept_loss()).await
+    }
+
+    /// Does work on a stream in a thread, unless the stream is removed.
+    async fn work_on<T: Send + 'static>(
+        &self,
+        named: Arc<NamedStream>,
+        work: impl FnOnce(&NamedStream, &StreamsDir) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let dir = Arc::clone(&self.0.dir);
         blocking(move || {
             let gone = || Error::NoStream(format!("the stream {} was removed", named.name()));
-            named.step(|named| named.pin(pin, &own.0.dir)).ok_or_else(gone)?.map(|()| named)
+            named.step(|named| work(named, &dir)).ok_or_else(gone)?
         })
         .await
     }
@@ -338,6 +395,7 @@ impl NamedStreams {
         if locked(state).removed.contains(table) {
             self.0.tenure.expect_own()?;
             site.store.place().remove_folder(&format!("{}/{table}", site.namespace))?;
+            self.0.turns.copies.forget(table, Duration::ZERO)?;
             dir.end_removal(table)?;
             locked(state).removed.remove(table);
         }
@@ -367,6 +425,9 @@ impl NamedStreams {
         drop(state);
         conditions.extend(self.0.turns.room.is_full().then(|| Concern::LogFull.because(self.lacks_room())));
         for named in self.all() {
+            conditions.extend(named.erasure_failure().map(|why| {
+                Concern::UpkeepFailing.because(format!("records of {} cannot be erased: {why}", named.name()))
+            }));
             let has_other_history = named.output.has_other_history();
             conditions.extend(named.stream().health().into_iter().map(|Condition { concern, what }| {
                 match concern {

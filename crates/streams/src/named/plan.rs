@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sealer::{Columns, Cut, Error, Filter, Finality, Late, Layout, Numbering, Plan, Retain, Store, Table};
+use sealer::{
+    Columns, Cut, Error, Filter, Finality, Late, Layout, Numbering, Plan, Retain, Store, Table, Upkeep,
+};
 
 use crate::named::claim::Tenure;
 use crate::named::dir::Description;
@@ -21,6 +23,7 @@ const CHUNK_RECORDS: u64 = 1_000_000;
 #[derive(Debug)]
 pub(crate) struct OwnPlan {
     pub(crate) plan: Plan,
+    pub(crate) upkeep: Upkeep,
     pub(crate) store: Store,
     pub(crate) tenure: Arc<Tenure>,
 }
@@ -46,6 +49,10 @@ pub(crate) fn plan_of(Description { name, pins }: &Description, store: &Store, s
 impl PlanSource for OwnPlan {
     fn plan(&self) -> Result<Plan, Error> {
         Ok(self.plan.clone())
+    }
+
+    fn upkeep(&self) -> Result<Option<Upkeep>, Error> {
+        Ok(Some(self.upkeep.clone()))
     }
 
     fn store(&self, _: &Plan) -> Result<Store, Error> {
@@ -75,6 +82,9 @@ impl PlanSource for OwnPlan {
             }
             Event::Retrying(error) | Event::Failed(error, _) => {
                 tracing::warn!(stream, %error, "sealing has failed, and is tried again");
+            }
+            Event::UpkeepFailed(error) => {
+                tracing::warn!(stream, %error, "upkeep has failed, and is tried again");
             }
             Event::Began(_) | Event::Overtaken | Event::Unplaced(_) | Event::Untaken(_) => {}
         }

@@ -97,8 +97,8 @@ impl Site {
         let (here, removed) = (dir.streams()?, dir.removals()?);
         for table in self.store.place().folders(&self.namespace)? {
             let store = self.store_of(&self.namespace, &table);
-            let Some(first) = store.manifest(1)?.filter(|_| !removed.contains(&table)) else { continue };
-            let description = Description { name: first.dataset, pins: Vec::new() };
+            let Some(name) = store.dataset()?.filter(|_| !removed.contains(&table)) else { continue };
+            let description = Description { name, pins: Vec::new() };
             if expect_stream_name(&description.name).is_err() || table_of(&description.name) != table {
                 continue;
             }

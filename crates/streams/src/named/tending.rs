@@ -13,8 +13,11 @@ use crate::change::Change;
 use crate::log::keep::Keep;
 use crate::log::trim::Trim;
 use crate::named::claim::IfClaimed;
+use crate::named::copies::Copies;
+use crate::named::dir::StreamsDir;
 use crate::named::member::NamedStream;
 use crate::named::room::Room;
+use crate::named::start::Site;
 use crate::output::Turn;
 
 /// How often a log is looked at, and a table: while they change, and while they do not.
@@ -31,20 +34,39 @@ pub(crate) struct Turns {
     tables: Semaphore,
     /// Each sealer has a chunk in memory.
     sealers: Semaphore,
+    /// So has each keeper.
+    keepers: Semaphore,
+    pub(crate) copies: Copies,
+    dir: Arc<StreamsDir>,
     pub(crate) room: Room,
     if_claimed: IfClaimed,
 }
 
 impl Turns {
-    pub(crate) fn new(if_claimed: IfClaimed) -> Turns {
-        let [logs, tables, sealers] = [4, 4, 4].map(Semaphore::new);
-        Turns { logs, tables, sealers, room: Room::default(), if_claimed }
+    pub(crate) fn new(site: &Site, dir: &Arc<StreamsDir>) -> Turns {
+        let [logs, tables, sealers, keepers] = [4, 4, 4, 2].map(Semaphore::new);
+        let (copies, dir) = (Copies::new(&site.namespace), Arc::clone(dir));
+        Turns {
+            logs,
+            tables,
+            sealers,
+            keepers,
+            copies,
+            dir,
+            room: Room::default(),
+            if_claimed: site.if_claimed,
+        }
     }
 }
 
 /// Runs for as long as the stream does.
 pub(crate) async fn tend(named: Arc<NamedStream>, turns: Arc<Turns>) {
-    tokio::join!(tend_log(&named, &turns), tend_table(&named, &turns), seal(&named, &turns));
+    tokio::join!(
+        tend_log(&named, &turns),
+        tend_table(&named, &turns),
+        seal(&named, &turns),
+        keep_up(&named, &turns)
+    );
 }
 
 async fn tend_log(named: &Arc<NamedStream>, turns: &Turns) {
@@ -115,6 +137,20 @@ async fn seal(named: &Arc<NamedStream>, turns: &Turns) {
             () = until_change(&mut changes, pause.saturating_sub(SEAL_EVERY[0])) => {}
             () = named.configured.notified() => {}
         }
+    }
+}
+
+async fn keep_up(named: &Arc<NamedStream>, turns: &Arc<Turns>) {
+    loop {
+        let shared = Arc::clone(turns);
+        let work = move |named: &NamedStream| {
+            let of_keeper = named.output.take_upkeep_turn();
+            named.trim_expired();
+            let forget_copies = |age_max| shared.copies.forget(&named.table, age_max);
+            of_keeper.earlier(named.go_on_erasing(&shared.dir, &forget_copies))
+        };
+        let turn = step(named, &turns.keepers, work).await;
+        named.output.until_upkeep(turn.unwrap_or(Turn::After(SEAL_EVERY[1]))).await;
     }
 }
 

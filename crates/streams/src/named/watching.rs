@@ -26,7 +26,8 @@ pub(super) async fn watch_room(own: &Weak<Shared>) {
 
 /// Notices a take-over and tables without a stream, and finishes the removals that were interrupted.
 pub(super) async fn watch_store(own: &Weak<Shared>) {
-    let mut is_compared = false;
+    // The first try of a removal may come before the daemon has opened its cache.
+    let (mut is_compared, mut is_first) = (false, true);
     while let Some(own) = own.upgrade().map(NamedStreams) {
         let tenure = Arc::clone(&own.0.tenure);
         match blocking(move || tenure.expect_own()).await {
@@ -47,8 +48,11 @@ pub(super) async fn watch_store(own: &Weak<Shared>) {
             // The sealers report a store that fails.
             Err(_) => {}
         }
+        let pause =
+            if is_first && !locked(&own.0.state).removed.is_empty() { ROOM_EVERY } else { CLAIM_EVERY };
         drop(own);
-        sleep(CLAIM_EVERY).await;
+        is_first = false;
+        sleep(pause).await;
     }
 }
 
@@ -64,7 +68,7 @@ async fn find_tables_without_stream(own: &NamedStreams) -> Result<(), Error> {
         let check = move || {
             let site = &own.0.site;
             let is_known = locked(&own.0.state).knows(&table);
-            if !is_known && site.store_of(&site.namespace, &table).manifest(1)?.is_some() {
+            if !is_known && site.store_of(&site.namespace, &table).dataset()?.is_some() {
                 let why = format!(
                     "the store has its table, and {} has no log of it{TAKE_OVER}",
                     site.dir.display()

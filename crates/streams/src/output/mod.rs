@@ -3,16 +3,18 @@
 
 mod sealing;
 mod seen;
+mod settings;
+mod upkeep;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, Halt, LiveTables, Manifest, Misfits, Outlook, Plan, Scratch, Store, Untaken};
+use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, Store, Upkeep};
+use tokio::sync::Notify;
 
 use crate::condition::Condition;
 use crate::error::Error;
@@ -21,10 +23,12 @@ use crate::log::stream_log::StreamLog;
 use crate::output::sealing::Running;
 pub(crate) use crate::output::sealing::Turn;
 use crate::output::seen::Seen;
+pub use crate::output::settings::{Event, OutputSettings, PlanSource, Sealing};
+use crate::output::upkeep::Keeping;
 
-/// How often a bucket is asked for new manifests if nothing here suggests that there are some. A directory is
-/// asked at each look.
-const REFRESH_EVERY: Duration = Duration::from_mins(1);
+/// How often a bucket is asked for new manifests if nothing here suggests that there are some: while the tables are
+/// queried, and while they are not. Asking takes up to seven requests. A directory is asked at each look.
+const REFRESH_EVERY: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(10)];
 
 /// If the tables need the store, and it has been silent for so long, queries fail at once. Each would take a
 /// thread while it waits.
@@ -32,79 +36,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// How often a query that waits checks whether it waits for a silent store.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-
-/// Where a plan comes from, and who hears of its sealing. The methods may block the thread.
-pub trait PlanSource: fmt::Debug + Send + Sync {
-    /// Returns the plan as it is now.
-    ///
-    /// # Errors
-    /// [`sealer::Error::Plan`].
-    fn plan(&self) -> Result<Plan, sealer::Error>;
-
-    /// Opens the store of the plan.
-    ///
-    /// # Errors
-    /// Those of [`Store::open`].
-    fn store(&self, plan: &Plan) -> Result<Store, sealer::Error>;
-
-    /// Returns whether the store is known to refuse a second write of a name. Otherwise the sealer tries that
-    /// before the first chunk.
-    fn is_store_trusted(&self) -> bool {
-        false
-    }
-
-    /// Is asked before each step of the sealer that may write to the store.
-    ///
-    /// # Errors
-    /// Says why this process must not.
-    fn expect_may_seal(&self) -> Result<(), sealer::Error> {
-        Ok(())
-    }
-
-    /// Hears what the sealer has done.
-    fn report(&self, event: Event<'_>);
-}
-
-/// What a sealer has done.
-#[derive(Clone, Copy, Debug)]
-pub enum Event<'a> {
-    /// It has begun, with this plan.
-    Began(&'a Plan),
-    /// It has sealed a chunk, and rejected some of its records.
-    Sealed(&'a Manifest, Option<&'a Misfits>),
-    /// No column of the chunk that it has just sealed took these values.
-    Untaken(&'a Untaken),
-    /// Another sealer has published a chunk first.
-    Overtaken,
-    /// Unsealed records name no block.
-    Unplaced(&'a Misfits),
-    /// A step has failed for a new reason that may pass, and is repeated.
-    Retrying(&'a sealer::Error),
-    /// It has failed, and begins again after this time.
-    Failed(&'a sealer::Error, Duration),
-}
-
-/// Whether a dataset is sealed in this process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sealing {
-    /// Another process seals it, or none does.
-    Elsewhere,
-    /// It is sealed here. A first chunk with mostly rejected records is refused.
-    Here,
-    /// It is sealed here, whatever the first chunk looks like.
-    Forced,
-}
-
-/// How a stream becomes a dataset.
-#[derive(Clone, Debug)]
-pub struct OutputSettings {
-    /// The name of the plan, such as the path of its file. An output with the same name stays the same one.
-    pub name: String,
-    /// Where the plan comes from.
-    pub source: Arc<dyn PlanSource>,
-    /// Whether it is sealed here.
-    pub sealing: Sealing,
-}
 
 /// The records that wait for a sealer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,6 +64,11 @@ pub struct Output {
     tables: Mutex<Option<Arc<Tables>>>,
     /// Locked for a whole step of the sealer.
     sealer: Mutex<Running>,
+    /// How the plan in use wants its store to be looked after.
+    upkeep: Mutex<Option<Upkeep>>,
+    /// Locked for a whole step of the keeper.
+    keeper: Mutex<Option<Keeping>>,
+    has_upkeep: Notify,
     /// Locked while the store is asked for files.
     files: Mutex<FileCheck>,
     seen: Mutex<Seen>,
@@ -150,7 +86,7 @@ struct Tables {
 
 impl Output {
     pub(crate) fn new(log: &Arc<StreamLog>, scratch: &Scratch, settings: OutputSettings) -> Output {
-        let (plan, tables, sealer, files, seen) = Default::default();
+        let (plan, tables, sealer, upkeep, keeper, has_upkeep, files, seen) = Default::default();
         Output {
             log: Arc::clone(log),
             scratch: scratch.clone(),
@@ -158,6 +94,9 @@ impl Output {
             plan,
             tables,
             sealer,
+            upkeep,
+            keeper,
+            has_upkeep,
             files,
             seen,
         }
@@ -173,6 +112,7 @@ impl Output {
         *locked(&self.settings) = settings;
         // The plan before stays, and an output without one reports that.
         let _reported = self.read_plan();
+        self.wake_keeper();
     }
 
     /// Checks a changed plan before it takes the place of one whose tables work. Waits for the store.
@@ -194,7 +134,9 @@ impl Output {
     }
 
     fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
-        let read = self.settings().source.plan()?;
+        let source = self.settings().source;
+        let (read, upkeep) = (source.plan()?, source.upkeep()?);
+        *locked(&self.upkeep) = upkeep;
         let mut plan = locked(&self.plan);
         plan.take_if(|known| **known != read);
         Ok(Arc::clone(plan.get_or_insert_with(|| Arc::new(read))))
@@ -255,7 +197,7 @@ impl Output {
         }
         let snapshot = tables.live.snapshot(&log);
         let mut seen = locked(&self.seen);
-        seen.load_failure = snapshot.as_ref().err().cloned();
+        (seen.load_failure, seen.is_queried) = (snapshot.as_ref().err().cloned(), true);
         seen.asked_since.take_if(|_| is_first);
         snapshot
     }
@@ -317,21 +259,21 @@ impl Output {
         let is_known = live
             .outlook(log)
             .is_some_and(|outlook| outlook.first_unsealed.is_none_or(|first| Some(first) > sealed));
-        let (is_well, refreshed_at, is_sealing) = {
+        let (is_well, is_recent, is_sealing) = {
             let seen = locked(&self.seen);
+            let every = if seen.is_queried { REFRESH_EVERY[0] } else { REFRESH_EVERY[1] };
             (
                 seen.failure.is_none() && seen.missing.is_empty(),
-                seen.refreshed_at,
+                seen.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < every),
                 seen.is_sealing(self.now()),
             )
         };
-        let is_recent = refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < REFRESH_EVERY);
         let mut refreshed = Ok(());
         if !(is_known && is_well && is_recent) || store.url().starts_with("file:") {
             locked(&self.seen).asked_since = Some(self.now());
             refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
             let mut seen = locked(&self.seen);
-            (seen.asked_since, seen.refreshed_at) = (None, Some(self.now()));
+            (seen.asked_since, seen.refreshed_at, seen.is_queried) = (None, Some(self.now()), false);
         }
         // New chunks show what is rejected, so the records need not be read twice. A sealer may trim the records
         // meanwhile, and a failure that lasts also fails the next snapshot.
@@ -343,6 +285,11 @@ impl Output {
         let due = is_elsewhere.then(|| (live.is_due(log), unsealed_bytes(plan, log, sealed)));
         let outlook = live.outlook(log);
         locked(&self.seen).note(outlook.as_ref(), due, self.now());
+        // Another process may have sealed or merged chunks, or accepted a loss.
+        let version = outlook.map(|outlook| outlook.dataset.version());
+        if std::mem::replace(&mut locked(&self.seen).version, version) != version {
+            self.wake_keeper();
+        }
         refreshed
     }
 

@@ -14,10 +14,6 @@ use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-/// How often a sealer with unsealed records asks the store although no chunk is due. Another machine may have
-/// sealed them.
-const STEP_EVERY: Duration = Duration::from_mins(1);
-
 /// What a pin counts for each byte of a chunk, whose records are many times as long, and for the chunk's requests.
 const PIN_COST: u64 = 64;
 const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
@@ -31,6 +27,16 @@ pub(crate) enum Turn {
     Soon,
     /// After this pause.
     After(Duration),
+}
+
+impl Turn {
+    pub(crate) fn earlier(self, other: Turn) -> Turn {
+        match (self, other) {
+            (Turn::Now, _) | (_, Turn::Now) => Turn::Now,
+            (Turn::After(one), Turn::After(other)) => Turn::After(one.min(other)),
+            (Turn::Soon, turn) | (turn, Turn::Soon) => turn,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -48,8 +54,8 @@ struct Started {
     tables: Arc<Tables>,
     opened: Weak<Opened>,
     sealing: Sealing,
-    /// When it last took a step, and whether records waited then.
-    stepped: Option<(Duration, bool)>,
+    /// Whether its last step has succeeded.
+    has_stepped: bool,
 }
 
 impl Output {
@@ -74,31 +80,28 @@ impl Output {
             Some(started) => started,
             none => none.insert(self.start(tables, sealing)?),
         };
-        let is_recent = started
-            .stepped
-            .is_some_and(|(at, has_waiting)| !has_waiting || self.now().saturating_sub(at) < STEP_EVERY);
         let mut step = None;
-        if started.sealer.is_due() || !is_recent {
+        if !started.has_stepped || started.sealer.wants_step() {
             let plan = &started.tables.plan;
             let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
             let bytes = unsealed_bytes(plan, &log, sealed);
             locked(&self.seen).work.get_or_insert((self.now(), bytes));
-            if started.stepped.is_none() {
+            if !started.has_stepped {
                 let rewritten = rewritten_bytes(&started.tables, &log);
                 locked(&self.seen)
                     .work
                     .iter_mut()
                     .for_each(|(_, all)| *all = rewritten.saturating_add(bytes));
             }
-            started.stepped = None;
+            started.has_stepped = false;
             self.settings().source.expect_may_seal()?;
-            let done = started.sealer.step()?;
-            started.stepped = Some((self.now(), done != Step::Waiting { records: 0 }));
-            step = Some(done);
+            step = Some(started.sealer.step()?);
+            started.has_stepped = true;
         }
         let source = self.settings().source;
         match &step {
             Some(Step::Sealed(chunk)) => {
+                self.wake_keeper();
                 source.report(Event::Sealed(chunk, started.sealer.rejected()));
                 if let Some(untaken) = started.sealer.untaken() {
                     source.report(Event::Untaken(untaken));
@@ -117,6 +120,20 @@ impl Output {
         Ok(step)
     }
 
+    /// Seals all records that may be sealed, however few and young they are.
+    pub(crate) fn seal_now(&self) -> Result<(), Error> {
+        self.seal()?;
+        self.settings().source.expect_may_seal()?;
+        locked(&self.sealer).sealer.iter_mut().try_for_each(|started| started.sealer.seal_now().map(drop))
+    }
+
+    /// Does work on the log and the store that a running sealer would be in the way of. It begins anew afterwards.
+    pub(crate) fn without_sealer<T>(&self, work: impl FnOnce() -> T) -> T {
+        let mut running = locked(&self.sealer);
+        *running = Running::default();
+        work()
+    }
+
     fn start(&self, tables: Arc<Tables>, sealing: Sealing) -> Result<Started, Error> {
         let plan = Plan::clone(&tables.plan);
         let writer = plan.needs_writer().then(|| self.log.writer()).transpose()?;
@@ -131,7 +148,7 @@ impl Output {
             sealer = sealer.trusting_store();
         }
         source.report(Event::Began(&tables.plan));
-        Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, stepped: None })
+        Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
     }
 
     /// Seals, deals with a failure, and returns when to do it again.

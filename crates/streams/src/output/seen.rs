@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quantity::counted;
+use quantity::{counted, show_duration};
 use rtrans::TransId;
 use sealer::{Error, Halt, Misfits, Outlook, Shape, Step};
 
@@ -14,6 +14,9 @@ use crate::output::Sealing;
 /// How long a chunk may be due, plus the time for its bytes at the lowest speed, and how long a store may be silent.
 const PATIENCE: Duration = Duration::from_secs(8);
 const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
+
+/// How long the keeper may fail for a reason that may pass. Nothing is lost meanwhile.
+const UPKEEP_PATIENCE: Duration = Duration::from_mins(10);
 
 /// How long rejected records are a condition after the last of them.
 const REJECTED_FOR: Duration = Duration::from_mins(10);
@@ -27,6 +30,10 @@ pub(super) struct Seen {
     /// Set while a look waits for the store.
     pub(super) asked_since: Option<Duration>,
     pub(super) refreshed_at: Option<Duration>,
+    /// Whether a snapshot was taken since.
+    pub(super) is_queried: bool,
+    /// The version of the store at the last look.
+    pub(super) version: Option<u64>,
     pub(super) missing: Vec<String>,
     pub(super) rejected: Option<u64>,
     pub(super) misfits: u64,
@@ -41,6 +48,9 @@ pub(super) struct Seen {
     /// Why the sealer's last step failed: for a reason that may pass, or for another one.
     pub(super) retrying: Option<Error>,
     pub(super) sealer_failure: Option<Error>,
+    /// Why the keeper's last step failed, and since when its steps fail.
+    pub(super) upkeep_failure: Option<(Error, Duration)>,
+    pub(super) expires_late_by: Option<Duration>,
 }
 
 impl Seen {
@@ -109,6 +119,10 @@ impl Seen {
             );
         }
         conditions.extend(file_check::condition(dataset, &self.missing));
+        // The keeper fails with the tables, and their conditions say more.
+        if conditions.is_empty() {
+            conditions.extend(self.of_keeper(dataset, now));
+        }
         if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTED_FOR) {
             let records = counted(self.rejected.unwrap_or(0), "record");
             let why = self.reason.as_ref().map(|reason| format!(", such as {reason}")).unwrap_or_default();
@@ -117,6 +131,22 @@ impl Seen {
             );
         }
         conditions
+    }
+
+    fn of_keeper(&self, dataset: &str, now: Duration) -> Option<Condition> {
+        let lasts = |(error, since): &&(Error, Duration)| {
+            !error.is_transient() || now.saturating_sub(*since) > UPKEEP_PATIENCE
+        };
+        if let Some((error, _)) = self.upkeep_failure.as_ref().filter(lasts) {
+            return Some(
+                Concern::UpkeepFailing
+                    .because(format!("the files of {dataset} cannot be merged or removed: {error}")),
+            );
+        }
+        self.expires_late_by.map(|late_by| {
+            let late_by = show_duration(Duration::from_hours(late_by.as_secs() / 3600));
+            Concern::ExpiryLate.because(format!("old rows of {dataset} expire {late_by} late, because this machine's clock has jumped ahead, or the daemon was off for long"))
+        })
     }
 
     fn of_sealer(&self, dataset: &str, sealing: Sealing, now: Duration) -> Option<Condition> {

@@ -2,9 +2,11 @@
 
 mod example;
 pub(crate) mod find;
+pub(crate) mod loss;
 pub(crate) mod read;
 pub(crate) mod seal;
 pub(crate) mod store;
+pub(crate) mod upkeep;
 pub(crate) mod why;
 
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use std::path::{Path, PathBuf};
 use chunk_store::{missing_dir, slowest_relay};
 use quantity::counted;
 use rtrans::Reader;
-use sealer::{Error, FIRST_CHUNK, FileKind, Halt, Manifest, Plan, Store};
+use sealer::{Error, FIRST_CHUNK, FileKind, Halt, Manifest, Plan, Store, Upkeep};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure, Outcome};
@@ -23,9 +25,13 @@ use crate::settings::Settings;
 const PLAN_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn read_plan(path: &Path) -> Outcome<Plan> {
+    read_plan_with_upkeep(path).map(|(plan, _)| plan)
+}
+
+pub(crate) fn read_plan_with_upkeep(path: &Path) -> Outcome<(Plan, Option<Upkeep>)> {
     let bytes = read_text(path, PLAN_BYTES_MAX)?;
     let text = String::from_utf8(bytes).map_err(|_| Failure::usage("the plan is not UTF-8 text"))?;
-    Ok(Plan::parse(&text)?)
+    Ok(Plan::parse_with_upkeep(&text)?)
 }
 
 /// Opens the log that the chunks come from: the one that is named, or, if there is a plan, the one in the

@@ -7,10 +7,10 @@ use std::path::Path;
 use chunk_store::{Role, register};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
-use sealer::{Error, Manifest, Misfits, Plan, Retain, Sealer, Source, Step, Untaken};
+use sealer::{Error, Keeper, Manifest, Misfits, Plan, Retain, Sealer, Source, Step, Untaken, Upkeep};
 
 use super::example::example;
-use super::{CHUNK_HEADINGS, ChunkReport, read_plan, unconfirmed, why};
+use super::{CHUNK_HEADINGS, ChunkReport, read_plan_with_upkeep, unconfirmed, upkeep, why};
 use crate::args::sealing::SealArguments;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::{LastProblem, Notes};
@@ -25,7 +25,7 @@ pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exi
         return print(|out| out.write_all(plan.as_bytes()));
     }
     if arguments.why {
-        let (plan, log) = plan_and_log(arguments)?;
+        let ((plan, _), log) = plan_and_log(arguments)?;
         return why::run(&plan, log, settings);
     }
     let mut out = Stream::new(settings.format);
@@ -35,9 +35,10 @@ pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exi
 
 /// Seals a log, and reports each chunk as soon as it is sealed.
 fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
-    let (plan, log) = plan_and_log(arguments)?;
+    let ((plan, upkeep), log) = plan_and_log(arguments)?;
     say_of_plan(&plan, notes);
-    let mut sealer = open(plan, log, settings)?;
+    let mut sealer = open(plan.clone(), log, settings)?;
+    let keeper = upkeep.map(|upkeep| Keeper::new(plan, upkeep, sealer.chain().store(), &Clock::system()));
     if !arguments.force {
         sealer = sealer.questioning_first_chunk();
     }
@@ -45,9 +46,10 @@ fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes:
         sealer = sealer.to_end();
     }
     if arguments.follow {
-        follow(&mut sealer, out, &Stop::listen(|_| {})?, notes)
+        follow(&mut sealer, keeper, out, &Stop::listen(|_| {})?, notes)
     } else {
         let exit = once(&mut sealer, out, notes)?;
+        keeper.map_or(Ok(()), |keeper| upkeep::catch_up(keeper, notes))?;
         if let Some(waiting) = unconfirmed(&Reader::open(log)?)? {
             notes.say(&waiting);
         }
@@ -56,11 +58,11 @@ fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes:
 }
 
 /// Returns the plan and the log. The command line always has both, except with `--example`.
-fn plan_and_log(arguments: &SealArguments) -> Outcome<(Plan, &Path)> {
+fn plan_and_log(arguments: &SealArguments) -> Outcome<((Plan, Option<Upkeep>), &Path)> {
     let (Some(log), Some(plan)) = (&arguments.log, &arguments.plan) else {
         return Err(Failure::usage("--log and --plan are needed"));
     };
-    Ok((read_plan(plan)?, log))
+    Ok((read_plan_with_upkeep(plan)?, log))
 }
 
 /// Warns of a plan that loses values.
@@ -150,11 +152,21 @@ fn open(plan: Plan, log: &Path, settings: &Settings) -> Outcome<Sealer> {
     Ok(Sealer::open_on(plan, source, &store, &Clock::system())?)
 }
 
-fn follow(sealer: &mut Sealer, out: &mut Stream, stop: &Stop, notes: &Notes) -> Outcome<Exit> {
+fn follow(
+    sealer: &mut Sealer,
+    keeper: Option<Keeper>,
+    out: &mut Stream,
+    stop: &Stop,
+    notes: &Notes,
+) -> Outcome<Exit> {
+    let keeping = keeper.map(|keeper| upkeep::start(keeper, notes.clone())).transpose()?;
     let (mut said, mut last) = (None, LastProblem::default());
     let tell = |sealer: &Sealer, step: &Result<Step, Error>| {
         if let Ok(step) = step {
             tell(sealer, step, out, notes)?;
+        }
+        if let (Some(keeping), Ok(Step::Sealed(_) | Step::Overtaken)) = (&keeping, step) {
+            let _is_awake_already = keeping.try_send(());
         }
         let first = sealer.unplaced().map(|misfits| misfits.first);
         if matches!(step, Ok(Step::Waiting { .. })) && first != said {

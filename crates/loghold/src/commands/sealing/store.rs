@@ -10,7 +10,7 @@ use sealer::{
 };
 use serde::Serialize;
 
-use super::{CHUNK_HEADINGS, ChunkReport, read_plan, store_to_read};
+use super::{CHUNK_HEADINGS, ChunkReport, loss, read_plan, store_to_read};
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use crate::commands::log::meter::Meter;
 use crate::exit::{Exit, Failure, Outcome};
@@ -70,6 +70,9 @@ pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> Outcome<Exit> 
         }
         StoreCommand::Continue(arguments) => continue_with_log(arguments, settings),
         StoreCommand::Compact(arguments) => put_together(arguments, settings),
+        StoreCommand::AcceptLoss { url, yes: true } => loss::accept(url.as_str(), settings),
+        StoreCommand::AcceptLoss { url, yes: false } => loss::accept_if_confirmed(url.as_str(), settings),
+        StoreCommand::AcceptClock { url } => loss::trust_clock(url.as_str(), settings),
         StoreCommand::Iceberg { url } => describe(url.as_str(), settings),
     }
 }
@@ -107,8 +110,8 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         .hint(DAMAGE))
 }
 
-const DAMAGE: &str = "put missing and damaged objects back from a backup of the store. `loghold store repair` mends a \
-                      compaction that does not hold what it replaces";
+const DAMAGE: &str = "put missing and damaged objects back from a backup of the store, or give them up with `loghold store \
+                      accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";
 
 fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;

@@ -3,10 +3,13 @@
 pub(crate) mod append;
 mod batches;
 mod client;
+mod erase;
 mod inputs;
 pub(crate) mod list;
+mod loss;
 pub(crate) mod nearby;
 mod pin;
+mod record_numbers;
 mod report;
 mod rm;
 mod show;
@@ -22,6 +25,14 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         StreamCommand::Show { stream, server } => show::run(&stream.name, server, settings),
         StreamCommand::Pin { stream, column, kind, server } => {
             pin::run(&stream.name, column, kind, server, settings)
+        }
+        StreamCommand::Erase { stream, yes: true, server } => erase::run(&stream.name, server, settings),
+        StreamCommand::Erase { stream, yes: false, server } => {
+            erase::run_if_confirmed(&stream.name, server, settings)
+        }
+        StreamCommand::AcceptLoss { stream, yes: true, server } => loss::run(&stream.name, server, settings),
+        StreamCommand::AcceptLoss { stream, yes: false, server } => {
+            loss::run_if_confirmed(&stream.name, server, settings)
         }
         StreamCommand::Rm { stream, yes: true, server } => rm::run(&stream.name, server, settings),
         StreamCommand::Rm { stream, yes: false, server } => {

@@ -45,6 +45,20 @@ pub(super) struct Stream {
     pub(super) misfits: u64,
     #[serde(default)]
     pub(super) notes: Vec<String>,
+    pub(super) expire: Vec<String>,
+    pub(super) erasing: Option<Erasing>,
+}
+
+/// Each count is of records whose values may still be in that place.
+#[derive(Debug, Deserialize)]
+pub(super) struct Erasing {
+    pub(super) in_table: u64,
+    pub(super) in_files: u64,
+    pub(super) files_stay_ms: Option<u64>,
+    pub(super) in_log: u64,
+    pub(super) log_waits_for: Option<String>,
+    pub(super) failure: Option<String>,
+    pub(super) beyond_reach: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]

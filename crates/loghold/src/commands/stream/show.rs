@@ -28,10 +28,19 @@ pub(super) fn print_report(
         let consumers = stream.consumers.iter().map(|consumer| {
             ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
         });
+        let expire = (!stream.expire.is_empty()).then(|| ("expire", stream.expire.join(", ")));
+        let erasing = stream.erasing.iter().flat_map(|erasing| {
+            erasing
+                .sentences()
+                .into_iter()
+                .chain(erasing.failure.iter().map(|why| format!("it fails: {why}")))
+        });
         names
             .into_iter()
             .zip(cells(&stream.row))
             .chain([("store", stream.store.clone())])
+            .chain(expire)
+            .chain(erasing.map(|what| ("erasing", what)))
             .chain(consumers)
             .collect()
     })?;

@@ -41,9 +41,10 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit
     );
     let mut duckdb = Command::new(DUCKDB);
     duckdb.args(["-cmd", &setup]).args(match settings.format {
-        OutputFormat::Json => Some("-json"),
-        OutputFormat::Jsonl => Some("-jsonlines"),
-        OutputFormat::Table | OutputFormat::Raw => None,
+        OutputFormat::Json => &["-json"][..],
+        OutputFormat::Jsonl => &["-jsonlines"],
+        OutputFormat::Raw => &["-list", "-noheader"],
+        OutputFormat::Table => &[],
     });
     duckdb.args(arguments.query.iter().flat_map(|query| ["-c", query]));
     // The process is replaced, so the terminal, signals and the exit code are the engine's own.

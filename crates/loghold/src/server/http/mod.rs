@@ -29,6 +29,7 @@ mod reply;
 mod router;
 mod routes;
 mod streams;
+mod upkeep;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use sealer::{Dataset, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{NamedStream, NamedStreams};
+use streams::{Erasing, NamedStream, NamedStreams};
 
 use crate::chunk_report::milliseconds;
 use crate::protocol::Appended;
@@ -16,6 +16,7 @@ use crate::server::http::intake;
 use crate::server::http::log::{Appending, LogReport, bytes_max};
 use crate::server::http::parameters::Nothing;
 use crate::server::http::reply::{Created, Json, Problem};
+use crate::server::http::upkeep::ErasingReport;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct StreamsReport {
@@ -45,6 +46,8 @@ pub(super) struct StreamRow {
     lag_ms: Option<u64>,
     /// The size of its files in the store.
     bytes: u64,
+    /// How many chunks these files are in.
+    chunks: usize,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -60,6 +63,10 @@ pub(super) struct StreamReport {
     misfits: u64,
     /// Sentences about records and keys that have no column.
     notes: Vec<String>,
+    /// The bounds beyond which its rows expire.
+    expire: Vec<String>,
+    /// Null unless an erasure is waiting.
+    erasing: Option<ErasingReport>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -111,6 +118,7 @@ impl StreamRow {
             unsealed: figures.unsealed,
             lag_ms: figures.waits.map(milliseconds),
             bytes: figures.bytes,
+            chunks: figures.chunks,
         }
     }
 }
@@ -163,7 +171,9 @@ pub(super) async fn show(Call { api, stream, .. }: Call, _: Nothing) -> Result<J
 
 async fn report(all: &NamedStreams, named: Arc<NamedStream>) -> Result<Json<StreamReport>, Problem> {
     let (namespace, table) = (all.site().namespace.clone(), named.snapshot().await);
-    blocking(move || describe(&named, &namespace, &table)).await
+    let erasing =
+        Some(all.erasing(named.name()).await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
+    blocking(move || describe(&named, &namespace, &table, erasing)).await
 }
 
 /// The log can be shown whatever the store does.
@@ -171,6 +181,7 @@ fn describe(
     named: &NamedStream,
     namespace: &str,
     table: &Result<Dataset, streams::Error>,
+    erasing: Option<Erasing>,
 ) -> Result<Json<StreamReport>, Problem> {
     let stream = named.stream();
     let shape = table.as_ref().ok().and_then(|table| table.shape());
@@ -182,6 +193,8 @@ fn describe(
         columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
         misfits: shape.map_or(0, Shape::misfits),
         notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
+        expire: named.upkeep().expire.iter().map(ToString::to_string).collect(),
+        erasing: erasing.map(ErasingReport::from),
     }))
 }
 

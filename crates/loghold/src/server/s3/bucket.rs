@@ -22,6 +22,7 @@ use crate::server::peers::layered_store::{AnyStore, Layer, LayeredStore};
 use crate::server::peers::neighbours::{Neighbours, address_of, name_among_workers};
 use crate::server::peers::workers::{StoreFirst, WorkersFirst};
 use crate::server::s3::bucket_state::BucketState;
+use crate::server::s3::dead_copies::keep_comparing;
 use crate::server::s3::source::Source;
 use crate::server::worker::Worker;
 
@@ -42,7 +43,9 @@ pub(super) struct OpenBucket {
     plain: Bucket,
     /// The name under which other workers read it, and what they get.
     for_others: Option<(String, Bucket)>,
-    _watching: Option<Task>,
+    /// The name under which the cache has its objects. `None` for a directory.
+    pub(super) cached_as: Option<String>,
+    _watching: Option<[Task; 2]>,
 }
 
 /// The files of snapshots, which no bucket has.
@@ -76,10 +79,9 @@ impl OpenBucket {
         }
         let state = Arc::new(BucketState::new(name.clone(), source.outage));
         let watch = || {
-            Task::start(
-                runtime,
-                Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&chosen.settings)),
-            )
+            let watch = Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&chosen.settings));
+            let compare = keep_comparing(cache.clone(), source.name.clone(), Arc::clone(&source.store));
+            [Task::start(runtime, watch), Task::start(runtime, compare)]
         };
         let watching = is_remote.then(watch);
         let catalogued = CatalogBucket::new(
@@ -97,6 +99,7 @@ impl OpenBucket {
             store,
             plain,
             for_others,
+            cached_as: is_remote.then_some(source.name),
             _watching: watching,
         })
     }

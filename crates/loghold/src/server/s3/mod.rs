@@ -2,6 +2,7 @@
 
 mod bucket;
 mod bucket_state;
+mod dead_copies;
 mod iceberg_rest;
 mod source;
 
@@ -14,7 +15,7 @@ use http_server::Server;
 use object_cache::{Cache, CacheOptions};
 use s3_endpoint::{Endpoint, Keys};
 use sealer::Objects;
-use streams::{Catalog, Output, Streams};
+use streams::{Catalog, Output, Streams, TableCopies};
 use tokio::runtime::Handle;
 
 use crate::exit::{Failure, Outcome};
@@ -24,6 +25,7 @@ use crate::server::access::Credentials;
 use crate::server::chosen::Chosen;
 use crate::server::named;
 use crate::server::s3::bucket::OpenBucket;
+use crate::server::s3::dead_copies::OwnCopies;
 pub(super) use crate::server::s3::iceberg_rest::Rest;
 use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
@@ -142,6 +144,16 @@ impl Front {
             left_out,
             cache: Some((cache, dir, arguments.cache_size)),
             ground,
+        })
+    }
+
+    /// Returns the copies of the tables of the named streams.
+    pub(super) fn copies(&self, buckets: &Buckets) -> Arc<dyn TableCopies> {
+        let own = buckets.open.iter().find(|bucket| bucket.argument.name == named::BUCKET);
+        let cache = buckets.cache.as_ref().map(|(cache, ..)| cache.clone());
+        Arc::new(OwnCopies {
+            objects: self.objects.clone(),
+            cache: cache.zip(own.and_then(|own| own.cached_as.clone())),
         })
     }
 

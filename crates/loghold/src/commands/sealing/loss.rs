@@ -1,0 +1,45 @@
+//! `loghold store accept-loss` and `store accept-clock`: a person says that what has happened to a store is to stand.
+
+use host::Clock;
+use sealer::{Error, Loss, accept_clock, accept_loss};
+use serde::Serialize;
+
+use crate::exit::{Exit, Failure, Outcome};
+use crate::loss_report::LossReport;
+use crate::output::print_object;
+use crate::settings::Settings;
+use crate::store_dir::expect_store;
+
+/// Its fields are an interface.
+#[derive(Debug, Serialize)]
+struct ClockReport<'a> {
+    url: &'a str,
+}
+
+pub(super) fn accept(url: &str, settings: &Settings) -> Outcome<Exit> {
+    expect_store(url)?;
+    let loss = accept_loss(&settings.store(url)?, &Clock::system()).map_err(|error| match error {
+        Error::Damaged { .. } => Failure::from(error)
+            .hint("nothing was changed; the layout sqd has to get its files back from a backup"),
+        other => other.into(),
+    })?;
+    LossReport::accepted(loss).print(settings.format)
+}
+
+pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exit> {
+    expect_store(url)?;
+    let found = LossReport::found(Loss::of(&settings.store(url)?)?);
+    if found.is_empty() {
+        return found.print(settings.format);
+    }
+    found.confirm().and_then(|()| accept(url, settings))
+}
+
+pub(super) fn trust_clock(url: &str, settings: &Settings) -> Outcome<Exit> {
+    expect_store(url)?;
+    let store = settings.store(url)?;
+    store.dataset()?.ok_or_else(|| Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")))?;
+    accept_clock(&store)?;
+    let state = "the rows that are too old by the clock expire within an hour".to_owned();
+    print_object(settings.format, &ClockReport { url }, || vec![("accepted", state)])
+}

@@ -1,0 +1,115 @@
+//! `loghold stream erase`: erases some records, and waits until their rows have left the table.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quantity::{counted, show_duration};
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
+use streams::ERASED_MAX;
+
+use crate::args::stream::ServerArguments;
+use crate::commands::log::meter::Meter;
+use crate::commands::stream::client::{Client, PAUSE};
+use crate::commands::stream::record_numbers;
+use crate::commands::stream::report::{Erasing, Row, Whole};
+use crate::confirm::confirm_after_input;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::input::read_text;
+use crate::output::print_object;
+use crate::runtime::runtime;
+use crate::settings::Settings;
+
+/// Room for the most records, with some other columns.
+const INPUT_BYTES_MAX: usize = 256 << 20;
+
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    erase(name, &records()?, server, settings)
+}
+
+pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let records = records()?;
+    let Row { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+    confirm_after_input(&format!(
+        "erase {} of the table {table} for good",
+        counted(records.len(), "record")
+    ))?;
+    erase(name, &records, server, settings)
+}
+
+fn records() -> Outcome<Vec<u64>> {
+    let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
+    let hint =
+        "nothing was erased. Pipe `loghold sql -o raw 'SELECT _record FROM … WHERE …'` into this command";
+    let records = record_numbers::parse(&String::from_utf8_lossy(&text))
+        .map_err(|why| Failure::usage(why).hint(hint))?;
+    match records.len() {
+        // The query before may have failed.
+        0 => Err(Failure::new(Exit::NotFound, "stdin names no record, so nothing was erased")),
+        1..=ERASED_MAX => Ok(records),
+        all => Err(Failure::usage(format!(
+            "stdin names {all} records, and one erasure takes {ERASED_MAX} at most"
+        ))
+        .hint(format!("nothing was erased. Repeat the query with LIMIT {ERASED_MAX}"))),
+    }
+}
+
+fn erase(name: &str, records: &[u64], server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let (client, body) = (Client::new(server, settings)?, serde_json::to_vec(records).unwrap_or_default());
+    let request = || {
+        client
+            .request(Method::POST, &[name, "erasures"], &[])
+            .header(CONTENT_TYPE, "application/json")
+            .body(body.clone())
+    };
+    let report = runtime()?.block_on(async {
+        let mut report: Whole<Erasing> = client.ask(request).await?;
+        let mut meter = Meter::new(&client.notes, "erasing");
+        // The log usually follows at once, and is worth the wait.
+        while report.known.failure.is_none() && (report.known.in_table > 0 || report.known.is_leaving_log()) {
+            meter.show(0, None, String::new);
+            tokio::time::sleep(PAUSE).await;
+            report = client.get(&[name, "erasures"]).await?;
+        }
+        Ok::<_, Failure>(report)
+    })?;
+    let known = &report.known;
+    let exit = print_object(settings.format, &report, || {
+        let erased = (known.in_table == 0)
+            .then(|| ("erased", format!("{} from the table", counted(records.len(), "record"))));
+        let beyond = known.beyond_reach.iter().map(|what| ("not reached", what.clone()));
+        erased
+            .into_iter()
+            .chain(known.sentences().into_iter().map(|what| ("waiting", what)))
+            .chain(beyond)
+            .collect()
+    })?;
+    known.failure.as_ref().map_or(Ok(exit), |why| {
+        Err(Failure::new(Exit::Incomplete, format!("the erasure is not finished: {why}")).hint(format!(
+            "the daemon has noted it, and tries again; `loghold stream show {name}` has the progress"
+        )))
+    })
+}
+
+impl Erasing {
+    fn is_leaving_log(&self) -> bool {
+        self.in_log > 0 && self.log_waits_for.is_none()
+    }
+
+    /// Returns a sentence for each place that still has values of erased records.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let of =
+            |count: u64, what: String| (count > 0).then(|| format!("{} {what}", counted(count, "record")));
+        let left = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
+        let until = self
+            .log_waits_for
+            .as_ref()
+            .map(|names| format!(", until these consumers have read them: {names}"));
+        let places = [
+            of(self.in_table, "in the table".to_owned()),
+            of(self.in_files, format!("in replaced files and their copies, for {left} of the grace")),
+            of(self.in_log, format!("in the log{}", until.unwrap_or_default())),
+        ];
+        places.into_iter().flatten().collect()
+    }
+}

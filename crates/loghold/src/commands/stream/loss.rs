@@ -1,0 +1,27 @@
+//! `loghold stream accept-loss`: gives up what the store of a stream has lost.
+
+use reqwest::Method;
+
+use crate::args::stream::ServerArguments;
+use crate::commands::stream::client::Client;
+use crate::exit::{Exit, Outcome};
+use crate::loss_report::LossReport;
+use crate::runtime::runtime;
+use crate::settings::Settings;
+
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    ask(&Method::DELETE, name, server, settings)?.print(settings.format)
+}
+
+pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let found = ask(&Method::GET, name, server, settings)?;
+    if found.is_empty() {
+        return found.print(settings.format);
+    }
+    found.confirm().and_then(|()| run(name, server, settings))
+}
+
+fn ask(method: &Method, name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<LossReport> {
+    let client = Client::new(server, settings)?;
+    runtime()?.block_on(client.ask(|| client.request(method.clone(), &[name, "loss"], &[])))
+}

@@ -1,0 +1,74 @@
+//! The routes by which rows leave a stream's table: erasures, and the loss of files.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use streams::{ERASED_MAX, Erasing};
+
+use crate::chunk_report::milliseconds;
+use crate::loss_report::LossReport;
+use crate::server::http::call::Call;
+use crate::server::http::parameters::Nothing;
+use crate::server::http::reply::{Json, Problem};
+
+/// Room for the most records, each with 20 digits and some white space.
+const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
+
+const BEYOND_REACH: [&str; 3] = [
+    "backups, old versions in the bucket, replicas of the log and their servers, and what readers have stored",
+    "holds and other daemons: they drop their copies by themselves, but only while they run",
+    "the names of columns that these records have made",
+];
+
+/// Each count is of records whose values may still be in that place.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct ErasingReport {
+    in_table: u64,
+    /// Replaced files of the store, and the daemon's copies of them.
+    in_files: u64,
+    /// How long these files stay.
+    files_stay_ms: Option<u64>,
+    in_log: u64,
+    /// The consumers that have not read them yet.
+    log_waits_for: Option<String>,
+    /// Why the last step has failed. It is tried again.
+    failure: Option<String>,
+    /// Where the daemon cannot remove values.
+    beyond_reach: Vec<&'static str>,
+}
+
+impl From<Erasing> for ErasingReport {
+    fn from(erasing: Erasing) -> ErasingReport {
+        let Erasing { in_table, in_files, files_stay_for, in_log, log_waits_for, failure, .. } = erasing;
+        let (files_stay_ms, beyond_reach) = (files_stay_for.map(milliseconds), BEYOND_REACH.into());
+        ErasingReport { in_table, in_files, files_stay_ms, in_log, log_waits_for, failure, beyond_reach }
+    }
+}
+
+pub(super) async fn erase(call: Call, _: Nothing) -> Result<Json<ErasingReport>, Problem> {
+    let Call { api, headers, body, stream, .. } = call;
+    let (body, _share) = api.bodies.read(&headers, body, BODY_BYTES_MAX).await?;
+    let unread = |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
+    let records: Vec<u64> = serde_json::from_slice(&body).map_err(unread)?;
+    if records.len() > ERASED_MAX {
+        return Err(Problem::new("too_large", format!("one erasure takes {ERASED_MAX} records at most")));
+    }
+    Ok(Json(api.named()?.erase(&stream.unwrap_or_default(), records).await?.into()))
+}
+
+pub(super) async fn erasures(
+    Call { api, stream, .. }: Call,
+    _: Nothing,
+) -> Result<Json<ErasingReport>, Problem> {
+    Ok(Json(api.named()?.erasing(&stream.unwrap_or_default()).await?.into()))
+}
+
+pub(super) async fn loss(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<LossReport>, Problem> {
+    Ok(Json(LossReport::found(api.named()?.loss(&stream.unwrap_or_default()).await?)))
+}
+
+pub(super) async fn accept_loss(
+    Call { api, stream, .. }: Call,
+    _: Nothing,
+) -> Result<Json<LossReport>, Problem> {
+    Ok(Json(LossReport::accepted(api.named()?.accept_loss(&stream.unwrap_or_default()).await?)))
+}

@@ -1,0 +1,100 @@
+//! `Rules`: what holds for the named streams.
+
+use std::time::Duration;
+
+use sealer::{Expiry, Upkeep};
+
+use crate::log::keep::Keep;
+use crate::named::name::{expect_stream_name, table_of};
+
+/// What holds for all named streams. It can change while they run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// How long a record waits at most until it is sealed.
+    pub seal_after: Duration,
+    /// What the logs keep of the records that are sealed.
+    pub keep: Vec<Keep>,
+    /// How long dead files stay for the queries that are running.
+    pub grace: Duration,
+    /// When rows expire.
+    pub expire: Vec<Expire>,
+    /// How many streams there can be.
+    pub streams_max: usize,
+}
+
+/// A bound for the rows of all streams, or of one. A stream with bounds of its own has no others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expire {
+    /// The table of the stream.
+    table: Option<String>,
+    /// `None` keeps all rows.
+    bound: Option<Expiry>,
+}
+
+impl Expire {
+    /// Reads `30d`, `1TiB` or `never`, each also after `NAME=`.
+    ///
+    /// # Errors
+    /// Says how to write it.
+    pub fn parse(text: &str) -> Result<Expire, String> {
+        let (name, bound) =
+            text.split_once('=').map_or((None, text), |(name, bound)| (Some(name.trim()), bound));
+        name.map_or(Ok(()), expect_stream_name).map_err(|error| error.to_string())?;
+        Ok(Expire { table: name.map(table_of), bound: Expiry::parse(bound)? })
+    }
+
+    /// Returns the table that it is for, or `None` if it is for all.
+    pub fn table(&self) -> Option<&str> {
+        self.table.as_deref()
+    }
+}
+
+impl Rules {
+    /// Checks that no stream is told both to keep all rows and to let some expire.
+    ///
+    /// # Errors
+    /// Names the contradiction.
+    pub fn check(&self) -> Result<(), String> {
+        let has_bound = |never: &&Expire| {
+            self.expire.iter().any(|other| other.table == never.table && other.bound.is_some())
+        };
+        let found = self.expire.iter().filter(|rule| rule.bound.is_none()).find(has_bound);
+        found.map_or(Ok(()), |rule| {
+            Err(format!(
+                "--expire has both `never` and a bound for {}",
+                rule.table().unwrap_or("all streams")
+            ))
+        })
+    }
+
+    pub(crate) fn upkeep_of(&self, table: &str) -> Upkeep {
+        let own = self.expire.iter().any(|rule| rule.table() == Some(table)).then_some(table);
+        let mut upkeep = Upkeep::default();
+        upkeep.grace = self.grace;
+        upkeep.expire =
+            self.expire.iter().filter(|rule| rule.table() == own).filter_map(|rule| rule.bound).collect();
+        upkeep
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rules(expire: &[&str]) -> Rules {
+        let expire = expire.iter().map(|text| Expire::parse(text).unwrap()).collect();
+        Rules { seal_after: Duration::ZERO, keep: Vec::new(), grace: Duration::ZERO, expire, streams_max: 1 }
+    }
+
+    #[test]
+    fn a_stream_with_bounds_of_its_own_has_no_others() {
+        let all = rules(&["1d", "1KiB", "Web-Logs=2KiB", "orders=never"]);
+        assert_eq!(
+            all.upkeep_of("clicks").expire,
+            [Expiry::Age(Duration::from_hours(24)), Expiry::Bytes(1024)]
+        );
+        assert_eq!(all.upkeep_of("web_logs").expire, [Expiry::Bytes(2048)]);
+        assert_eq!((all.upkeep_of("orders").expire, all.check()), (Vec::new(), Ok(())));
+        assert!(rules(&["a=never", "a=1d"]).check().is_err() && Expire::parse("=1d").is_err());
+    }
+}

@@ -1,0 +1,90 @@
+//! `OutputSettings`: where the plan of an output comes from, and whether it is sealed here.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sealer::{Manifest, Misfits, Plan, Store, Untaken, Upkeep};
+
+/// Where a plan comes from, and who hears of its sealing. The methods may block the thread.
+pub trait PlanSource: fmt::Debug + Send + Sync {
+    /// Returns the plan as it is now.
+    ///
+    /// # Errors
+    /// [`sealer::Error::Plan`].
+    fn plan(&self) -> Result<Plan, sealer::Error>;
+
+    /// Returns how the store of the plan is looked after, if it is.
+    ///
+    /// # Errors
+    /// [`sealer::Error::Plan`].
+    fn upkeep(&self) -> Result<Option<Upkeep>, sealer::Error> {
+        Ok(None)
+    }
+
+    /// Opens the store of the plan.
+    ///
+    /// # Errors
+    /// Those of [`Store::open`].
+    fn store(&self, plan: &Plan) -> Result<Store, sealer::Error>;
+
+    /// Returns whether the store is known to refuse a second write of a name. Otherwise the sealer tries that
+    /// before the first chunk.
+    fn is_store_trusted(&self) -> bool {
+        false
+    }
+
+    /// Is asked before each step of the sealer or the keeper that may write to the store.
+    ///
+    /// # Errors
+    /// Says why this process must not.
+    fn expect_may_seal(&self) -> Result<(), sealer::Error> {
+        Ok(())
+    }
+
+    /// Hears what the sealer has done.
+    fn report(&self, event: Event<'_>);
+}
+
+/// What a sealer or its keeper has done.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// It has begun, with this plan.
+    Began(&'a Plan),
+    /// It has sealed a chunk, and rejected some of its records.
+    Sealed(&'a Manifest, Option<&'a Misfits>),
+    /// No column of the chunk that it has just sealed took these values.
+    Untaken(&'a Untaken),
+    /// Another sealer has published a chunk first.
+    Overtaken,
+    /// Unsealed records name no block.
+    Unplaced(&'a Misfits),
+    /// A step has failed for a new reason that may pass, and is repeated.
+    Retrying(&'a sealer::Error),
+    /// It has failed, and begins again after this time.
+    Failed(&'a sealer::Error, Duration),
+    /// The keeper has failed for a new reason, and tries again.
+    UpkeepFailed(&'a sealer::Error),
+}
+
+/// Whether a dataset is sealed in this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sealing {
+    /// Another process seals it, or none does.
+    Elsewhere,
+    /// It is sealed here. A first chunk with mostly rejected records is refused.
+    Here,
+    /// It is sealed here, whatever the first chunk looks like.
+    Forced,
+}
+
+/// How a stream becomes a dataset.
+#[derive(Clone, Debug)]
+pub struct OutputSettings {
+    /// The name of the plan, such as the path of its file. An output with the same name stays the same one.
+    pub name: String,
+    /// Where the plan comes from.
+    pub source: Arc<dyn PlanSource>,
+    /// Whether it is sealed here.
+    pub sealing: Sealing,
+}
