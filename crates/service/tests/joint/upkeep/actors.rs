@@ -232,13 +232,15 @@ pub(super) fn eraser(site: &Site, gate: &Gate, _: usize) {
 /// A query that is shorter than the grace never fails. A longer one may fail, and is never wrong.
 pub(super) fn query(site: &Site, gate: &Gate, _: usize) {
     let store = site.bucket.store_behind(gate);
-    let mut tables = SealedTables::of(&store);
+    let (mut tables, mut dice) = (SealedTables::of(&store), Random::new(site.seed));
     while gate.begin().is_some() {
         let (began, (sealed, erased)) = (site.now(), {
             let judge = site.bucket.judge();
             (judge.sealed(), judge.erased.clone())
         });
+        let end = began + if dice.below(30) == 0 { 4 * GRACE } else { Duration::ZERO };
         let files = tables.look().and_then(|table| {
+            while site.now() < end && !site.is_calm() && gate.begin().is_some() {}
             table.chunks().iter().map(|chunk| store.read_file(chunk, FILE)).collect::<Result<Vec<_>, _>>()
         });
         let mut judge = site.bucket.judge();
@@ -274,8 +276,10 @@ pub(super) fn follower(site: &Site, gate: &Gate, _: usize) {
             let known = site.bucket.judge().truth.next_sequence();
             let rounds = runtime.block_on(async {
                 for id in follower.round(&mut Deaf).await? {
-                    // Its files may be gone by now.
-                    drop(hold.chunk_ready(id).await);
+                    // Its files may be gone by now, and the hold would try again until the next round.
+                    while hold.get_chunk(id).is_none() && hold.status(id).unwrap().last_error.is_none() {
+                        drop(tokio::time::timeout(Duration::from_millis(20), hold.chunk_ready(id)).await);
+                    }
                 }
                 follower.round(&mut Deaf).await
             });

@@ -55,7 +55,7 @@ fn old_rows_expire_and_the_table_keeps_its_columns_without_them() {
         site.expire_after(10 * DAY);
         let mut keeper = site.keeper(&site.bucket.store());
         site.play(&mut keeper, 15, DAY);
-        assert_eq!(site.rows(), Vec::from_iter(7..=15));
+        assert_eq!(site.rows(), (7..=15).collect::<Vec<_>>());
         let before = site.table();
         site.time.advance(10 * DAY);
         settle(&mut keeper);
