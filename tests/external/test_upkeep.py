@@ -190,6 +190,40 @@ def test_lost_files_raise_a_condition_and_one_command_lets_the_rest_answer(idle:
     until(lambda: troubles(idle) == [], "all is well")
 
 
+@pytest.mark.parametrize("lost", ["the newest epoch", "all epochs and manifests", "the newest mark", "everything"])
+def test_a_loss_of_metadata_keeps_the_rows_and_brings_no_erased_one_back(idle: Daemon, lost: str) -> None:
+    idle.serve(*AT_ONCE, "--grace", "1s")
+    seal_each(idle, "a", {"n": 1}, {"n": 2}, {"n": 3})
+    idle.ask("/v1/streams/a/consumers/slow?position=1", method="PUT")
+    idle.run("stream", "erase", "a", "--yes", stdin=b"2")
+    until(lambda: show(idle, "a")["erasing"]["in_files"] == 0, "only the log has the record")
+    idle.kill()
+    store = idle.place / "data/store/default/a"
+    epochs, manifests = sorted(store.glob("epochs/0*")), sorted(store.glob("manifests/0*"))
+    for path in {
+        "the newest epoch": epochs[-1:],
+        "all epochs and manifests": [*store.glob("epochs/*"), *manifests],
+        "the newest mark": manifests[-1:],
+        "everything": [path for path in store.rglob("*") if path.is_file()],
+    }[lost]:
+        path.unlink()
+    idle.serve(*AT_ONCE, "--grace", "1s")
+    assert "accepted" in idle.run("stream", "accept-loss", "a", "--yes").stdout
+    idle.ask("/v1/streams/a/consumers/slow?position=3", method="PUT")
+    until(lambda: show(idle, "a")["erasing"] is None, "the erasure is finished")
+    seal_each(idle, "a", {"n": 4})
+    assert column(idle, "default.a", "n") == column(idle, "default.a", "_record") == [1, 3, 4]
+
+
+def test_a_file_with_a_flipped_byte_can_be_given_up(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1}, {"n": 2})
+    path = folders(idle, "a")[0] / "records.parquet"
+    path.write_bytes(b"PAR1XX" + path.read_bytes()[6:])
+    assert "1 row of records 1 to 1" in idle.run("stream", "accept-loss", "a", "--yes").stdout
+    assert column(idle, "default.a", "n") == [2]
+
+
 def test_a_plan_gets_upkeep_only_if_it_asks_and_its_holds_and_fleets_follow(idle: Daemon) -> None:
     def held(name: str) -> list[str]:
         return sorted(path.name for path in idle.entries(name) if path.name.startswith("first_block="))

@@ -20,6 +20,9 @@ pub(crate) const EPOCHS: &str = "epochs";
 const HINT: &str = "epochs/recent";
 const HINT_BYTES_MAX: u64 = 64;
 
+/// A second copy of a recent epoch, without the values of rows. It is read only after a loss.
+const SPARE: &str = "upkeep/epoch.json";
+
 /// Room for some hundred thousand chunks.
 const BYTES_MAX: u64 = 1 << 30;
 
@@ -109,6 +112,22 @@ impl Epoch {
             return Ok(());
         }
         store.place().put(HINT, format!("{}\n", self.number).into())
+    }
+
+    /// Writes the spare copy. Call it before manifests are removed, so that no single object has all that is known
+    /// about a chunk. A process that has stalled may write an old one, so it must not have the values of rows.
+    pub(crate) fn write_spare(&self, store: &Store) -> Result<(), Error> {
+        let mut spare = self.clone();
+        spare.chunks.iter_mut().flat_map(|(_, summary)| summary).for_each(|summary| summary.ranges.clear());
+        let bytes = serde_json::to_vec(&spare).expect("numbers, texts and lists become JSON");
+        store.place().put(SPARE, bytes.into())
+    }
+
+    /// Reads the spare copy. `None` if there is none.
+    pub(crate) fn spare(store: &Store) -> Result<Option<Epoch>, Error> {
+        let Some(bytes) = store.place().get(SPARE, BYTES_MAX)? else { return Ok(None) };
+        let spare: Option<Epoch> = serde_json::from_slice(&bytes).ok();
+        Ok(spare.filter(|spare| spare.flaw(spare.number).is_none()))
     }
 
     /// Returns when it began, in milliseconds since 1970 by the clock of some process.

@@ -21,6 +21,7 @@ impl Epoch {
     pub fn remove_dead(&self, store: &Store) -> Result<(), Error> {
         let place = store.place();
         self.write_hint(store)?;
+        self.write_spare(store)?;
         let live: HashSet<&str> = self.chunks.iter().map(|(chunk, _)| chunk.path.as_str()).collect();
         for path in place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}")) {
             if split_epoch(&path).is_some_and(|(_, epoch)| epoch < self.number)

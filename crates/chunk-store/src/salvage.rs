@@ -1,6 +1,6 @@
 //! `Salvage`: the chunks that the remaining manifests of a broken chain name. An epoch can begin with them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use host::Clock;
 
@@ -8,7 +8,7 @@ use crate::entry::{Entry, Mark};
 use crate::epoch::{EPOCHS, Epoch, VERSION};
 use crate::error::Error;
 use crate::manifest::{
-    MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
+    CHUNKS, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
 };
 use crate::place::Created;
 use crate::store::Store;
@@ -27,7 +27,7 @@ pub struct Salvage {
 }
 
 impl Salvage {
-    /// Reads the newest epoch that is whole, and all manifests after it. It writes nothing.
+    /// Reads the newest epoch that is whole or has a spare copy, and all manifests after it. It writes nothing.
     ///
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for an object of a later program.
@@ -35,19 +35,22 @@ impl Salvage {
         let epochs: Vec<u64> =
             store.place().list(EPOCHS, "")?.iter().filter_map(|name| sequence_of(name)).collect();
         let epoch = epochs.last().copied().max(Epoch::hint(store)?).unwrap_or(0);
-        let mut salvage = Salvage { epoch, ..Salvage::default() };
+        let mut newest = None;
         for number in epochs.into_iter().rev() {
-            match unless_damaged(Epoch::read(store, number))? {
-                None => continue,
-                // All earlier ones are empty too.
-                Some(None) => {}
-                Some(Some(Epoch { chunks, digest, first_mark, head, mark, .. })) => {
-                    salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
-                    (salvage.head, salvage.first_mark, salvage.last) =
-                        (Some(head), Some(first_mark), (mark, digest));
-                }
+            // If it is empty, all earlier ones are too.
+            if let Some(read) = unless_damaged(Epoch::read(store, number))? {
+                newest = read;
+                break;
             }
-            break;
+        }
+        let mut salvage = Salvage { epoch, ..Salvage::default() };
+        let start = unless_damaged(Epoch::spare(store))?.flatten().into_iter().chain(newest);
+        if let Some(Epoch { chunks, digest, first_mark, head, mark, number, .. }) =
+            start.max_by_key(|start| start.number)
+        {
+            salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
+            (salvage.head, salvage.first_mark, salvage.last) = (Some(head), Some(first_mark), (mark, digest));
+            salvage.epoch = epoch.max(number);
         }
         let names = store.place().list(MANIFESTS, &format!("{:020}.json", salvage.last.0))?;
         for sequence in names.iter().filter_map(|name| sequence_of(name)) {
@@ -89,6 +92,16 @@ impl Salvage {
     /// Returns the chunks in order.
     pub fn chunks(&self) -> impl Iterator<Item = &Manifest> {
         self.chunks.values().map(|(chunk, _)| chunk)
+    }
+
+    /// Returns how many directories of chunks none of these manifests names. They may be dead, or have lost rows.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn unnamed(&self, store: &Store) -> Result<usize, Error> {
+        let named: HashSet<&str> = self.chunks().map(|chunk| chunk.path.as_str()).collect();
+        let paths = store.place().folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}"));
+        Ok(paths.filter(|path| split_epoch(path).is_some() && !named.contains(path.as_str())).count())
     }
 
     /// Begins an epoch with these chunks, so that the store can be read again. Returns false if a writer was first.

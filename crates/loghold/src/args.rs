@@ -138,7 +138,7 @@ pub(crate) enum Command {
     Tail(stream::TailArguments),
     /// List the streams with their rows, rate, lag and size
     Streams(stream::ServerArguments),
-    /// Show a stream's columns, choose their types, or remove the stream
+    /// Show a stream's columns, choose their types, erase rows, or remove it
     #[command(subcommand, arg_required_else_help = true)]
     Stream(stream::StreamCommand),
     /// Manage local chunks

@@ -62,11 +62,9 @@ impl LossReport {
     /// Asks the user whether the loss is to be accepted.
     pub(crate) fn confirm(&self) -> Outcome<()> {
         let rows = counted(self.chunks.iter().map(|chunk| chunk.rows).sum::<u64>(), "row");
-        let unknown = if self.broken_chain.is_some() {
-            ", and the rows of the manifests that are missing,"
-        } else {
-            ""
-        };
+        let unknown =
+            self.broken_chain.as_ref().map(|why| format!(", and the rows of missing manifests ({why}),"));
+        let unknown = unknown.unwrap_or_default();
         let (lost, left) = (counted(self.chunks.len(), "chunk"), counted(self.chunks_left, "chunk"));
         confirm(&format!("give up {rows} in {lost}{unknown} for good, and keep {left}"))
     }

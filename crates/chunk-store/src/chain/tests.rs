@@ -268,7 +268,9 @@ fn a_backup_with_later_marks_than_epochs_goes_on() {
         seal(&mut chain);
         assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
     }
-    [2, 3].into_iter().for_each(|number| store.place().remove(&format!("epochs/{number:020}.json")).unwrap());
+    for number in [2, 3] {
+        store.place().remove(&format!("epochs/{number:020}.json")).unwrap();
+    }
     store.place().put("epochs/recent", "1".into()).unwrap();
     let mut restored = ManifestChain::of(&store);
     restored.refresh().unwrap();

@@ -101,16 +101,17 @@ impl From<Condition> for Trouble {
                 "records_rejected",
                 "the table `_rejected` has them with their reasons; mend the plan or the producer",
             ),
-            Concern::TableFailing => {
-                ("table_failing", "`loghold seal --why` and `loghold store check` say more")
-            }
+            Concern::TableFailing => (
+                "table_failing",
+                "`loghold seal --why` and `loghold store check` say more; if objects of the store are lost, see `loghold stream accept-loss`",
+            ),
             Concern::FilesMissing => (
                 "files_missing",
                 "put them back from a backup, or give them up with `loghold stream accept-loss NAME` or `loghold store accept-loss URL`; `loghold store check` names all of them",
             ),
             Concern::UpkeepFailing => (
                 "upkeep_failing",
-                "mend the cause, and it goes on; the daemon needs the right to remove objects",
+                "mend the cause, and upkeep continues by itself; if a file is missing or damaged, see `loghold stream accept-loss`",
             ),
             Concern::ExpiryLate => (
                 "expiry_late",

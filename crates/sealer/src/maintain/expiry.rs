@@ -29,7 +29,8 @@ pub(crate) struct Expirer {
 }
 
 impl Expirer {
-    /// Returns how many of the first live chunks have expired. The newest one never expires by its size.
+    /// Returns how many of the first live chunks have expired. The size never takes the newest one, nor
+    /// one without which the table would have less than half of its bound.
     pub(crate) fn count(
         &mut self,
         chain: &ManifestChain,
@@ -41,7 +42,8 @@ impl Expirer {
         let is_beyond = |chunk: &&&Manifest| {
             let is_beyond = bytes > bytes_max;
             bytes -= chunk.bytes();
-            is_beyond
+            // A chunk from before the bound was set may have most of the table.
+            is_beyond && bytes >= bytes_max / 2
         };
         let by_size = live.iter().take(live.len().saturating_sub(1)).take_while(is_beyond).count();
         let Some(age) = upkeep.age_max() else {

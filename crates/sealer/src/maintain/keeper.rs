@@ -126,6 +126,14 @@ impl Keeper {
         self.chain.next_sequence()
     }
 
+    /// Reads the store, and returns the number of its last sealed record, or 0.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`].
+    pub fn last_sealed(&mut self) -> Result<u64, Error> {
+        self.guarded(|keeper| Ok(keeper.chain.head().map_or(0, |head| head.last_transid)))
+    }
+
     /// Returns how far the machine's clock has jumped ahead, while rows stay that are too old by it. See
     /// [`accept_clock`](crate::accept_clock).
     pub fn expires_late_by(&self) -> Option<Duration> {

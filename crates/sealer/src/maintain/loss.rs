@@ -8,6 +8,9 @@ use crate::files::shaped::Shaped;
 use crate::iceberg::static_files::renew_iceberg;
 use crate::seal::publishing::RACES_MAX;
 
+/// How many bytes of the newest chunks are read in full. Merges read these, and stop at a damaged file.
+const VERIFIED_BYTES_MAX: u64 = 256 << 20;
+
 /// What a store has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -21,19 +24,25 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// Examines a store, and changes nothing. It reads the end of each file.
+    /// Examines a store, and changes nothing. It reads the newest 256 MiB in full, and the end of each other file.
     ///
     /// # Errors
     /// [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
-        match chain.refresh() {
-            Err(broken @ Error::Damaged { .. }) => Ok(Loss {
-                broken_chain: Some(broken.to_string()),
-                ..Loss::among(store, Salvage::of(store)?.chunks())?
-            }),
+        match read_whole(&mut chain) {
+            Err(broken @ Error::Damaged { .. }) => {
+                let salvage = Salvage::of(store)?;
+                let why = match salvage.unnamed(store)? {
+                    0 => broken.to_string(),
+                    count => format!(
+                        "{broken}; no manifest that is left names {count} of the directories in chunks/, and upkeep removes these after the grace"
+                    ),
+                };
+                Ok(Loss { broken_chain: Some(why), ..Loss::among(store, salvage.chunks().collect())? })
+            }
             read => {
-                let mut loss = read.and_then(|()| Loss::among(store, chain.live().into_iter()))?;
+                let mut loss = read.and_then(|()| Loss::among(store, chain.live()))?;
                 chain.refresh()?;
                 loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
                 Ok(loss)
@@ -46,11 +55,17 @@ impl Loss {
         self.broken_chain.is_none() && self.chunks.is_empty()
     }
 
-    fn among<'a>(store: &Store, chunks: impl Iterator<Item = &'a Manifest>) -> Result<Loss, Error> {
-        let mut loss = Loss::default();
+    fn among(store: &Store, chunks: Vec<&Manifest>) -> Result<Loss, Error> {
+        let (mut loss, mut bytes_left) =
+            (Loss::default(), chunks.iter().map(|chunk| chunk.bytes()).sum::<u64>());
         for chunk in chunks {
             let mut tables = chunk.files.keys().filter(|file| file.ends_with(".parquet"));
-            let checked = tables.try_for_each(|file| footer(store, chunk, file).map(drop));
+            let checked = if bytes_left <= VERIFIED_BYTES_MAX {
+                store.verify(chunk)
+            } else {
+                tables.try_for_each(|file| footer(store, chunk, file).map(drop))
+            };
+            bytes_left -= chunk.bytes();
             match checked.and_then(|()| Shaped::of(store, chunk)) {
                 Ok(_) => loss.chunks_left += 1,
                 Err(Error::Damaged { name, .. }) => loss.chunks.push((chunk.clone(), name)),
@@ -73,7 +88,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     }
     for _ in 0..RACES_MAX {
         let mut chain = ManifestChain::of(store);
-        match chain.refresh() {
+        match read_whole(&mut chain) {
             Err(Error::Damaged { .. }) if loss.broken_chain.is_some() => {
                 Salvage::of(store)?.begin_epoch(store, clock)?;
                 continue;
@@ -88,4 +103,11 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     }
     let what = format!("accepting the loss was given up: other writers were first {RACES_MAX} times");
     Err(Error::Store { what, is_transient: true })
+}
+
+/// Reads a chain. Readers get by without the mark of the newest epoch, but no manifest can follow a missing one.
+fn read_whole(chain: &mut ManifestChain) -> Result<(), Error> {
+    chain.refresh()?;
+    let name = format!("manifests/{:020}.json", chain.next_sequence() - 1);
+    if chain.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or different")) }
 }

@@ -2,12 +2,14 @@
 //!
 //! An erasure is written down before it begins, and each of its steps can be repeated. So it goes on after a restart.
 
+use std::mem::take;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use host::locked;
 use quantity::counted;
 use rtrans::TransId;
+use sealer::Keeper;
 use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
@@ -34,6 +36,13 @@ pub(crate) struct Request {
     count: u64,
     /// The records in order, for as long as their rows may be in the table.
     records: Vec<u64>,
+    /// The records that have left the table, if they have the same numbers in the log. A store that was restored or
+    /// has lost manifests may get them from the log again.
+    #[serde(default)]
+    taken_out: Vec<u64>,
+    /// Whether this process has seen the table without them.
+    #[serde(skip)]
+    is_checked: bool,
     /// The epoch that began after the rows had left the table, until its dead files and their copies are gone.
     epoch: Option<u64>,
     /// No later record of the log is among them. `None` when they have left the log.
@@ -109,6 +118,8 @@ impl NamedStream {
             requests.push(Request {
                 count: records.len() as u64,
                 records,
+                taken_out: Vec::new(),
+                is_checked: false,
                 epoch: None,
                 last_in_log: Some(last_in_log),
                 unseen_since: Duration::ZERO,
@@ -143,8 +154,12 @@ impl NamedStream {
     /// Takes the next steps of its erasures, and returns when to come again. The keeper's own turns end the grace.
     pub(crate) fn go_on_erasing(&self, dir: &StreamsDir, forget_copies: &ForgetCopies<'_>) -> Turn {
         // The log does not wait for the table, and neither waits for the copies.
-        let steps =
-            [self.erase_from_log(dir), self.erase_from_table(dir), self.erase_from_files(dir, forget_copies)];
+        let steps = [
+            self.erase_from_log(dir),
+            self.erase_from_table(dir),
+            self.check_table(dir),
+            self.erase_from_files(dir, forget_copies),
+        ];
         let failure = steps.into_iter().find_map(Result::err).map(|error| error.to_string());
         let mut hindrances = locked(&self.erasures.hindrances);
         let is_hindered = failure.is_some() || hindrances.in_log.is_some();
@@ -172,13 +187,58 @@ impl NamedStream {
         let epoch = erased.ok_or(Error::Interrupted)?.epoch;
         // The keeper's next turn says when the grace ends.
         self.output.wake_keeper();
+        let has_same_numbers = self.sealed_under_same_numbers()?.is_some();
         self.change_requests(dir, |all| {
             // Only this task removes requests, so the first ones are still the same.
             for request in all.iter_mut().take(requests.len()).filter(|request| request.is_in_table()) {
-                (request.records, request.epoch) = (Vec::new(), Some(epoch));
+                request.taken_out = take(&mut request.records);
+                request.taken_out.retain(|_| has_same_numbers);
+                (request.epoch, request.is_checked) = (Some(epoch), true);
                 request.unseen_since = self.stream().log().clock.monotonic();
             }
             Ok(())
+        })
+    }
+
+    /// Erases the rows again that have come back into the table while their erasure was not finished.
+    fn check_table(&self, dir: &StreamsDir) -> Result<(), Error> {
+        let requests = self.requests(dir)?;
+        let unchecked = requests.iter().filter(|request| request.is_unchecked());
+        let mut records: Vec<u64> = unchecked.flat_map(|request| &request.taken_out).copied().collect();
+        if records.is_empty() {
+            return Ok(());
+        }
+        self.output.seal_now()?;
+        // Under other numbers, the erasure would hit other rows.
+        let sealed = self.sealed_under_same_numbers()?.unwrap_or(0);
+        records.retain(|record| *record <= sealed);
+        records.sort_unstable();
+        let erased = self.output.change_store(|keeper| keeper.erase(&records))?.ok_or(Error::Interrupted)?;
+        self.output.wake_keeper();
+        self.change_requests(dir, |all| {
+            for request in all.iter_mut().take(requests.len()).filter(|request| request.is_unchecked()) {
+                request.is_checked = true;
+                if erased.rows > 0 || request.epoch > Some(erased.epoch) {
+                    request.epoch = Some(erased.epoch);
+                    request.unseen_since = self.stream().log().clock.monotonic();
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Lets its erasures check the table again, because records were sealed a second time.
+    pub(crate) fn doubt_erasures(&self) {
+        locked(&self.erasures.requests).iter_mut().flatten().for_each(|request| request.is_checked = false);
+        self.output.wake_keeper();
+    }
+
+    /// Returns the last sealed record, if it has the same number in the table and in the log.
+    fn sealed_under_same_numbers(&self) -> Result<Option<u64>, Error> {
+        self.output.without_sealer(|| {
+            let sealer = self.stream().reader()?.consumer_status(&self.output.plan()?.consumer)?;
+            let in_log = sealer.and_then(|sealer| sealer.position).map(TransId::get);
+            Ok(self.output.change_store(Keeper::last_sealed)?.filter(|in_table| Some(*in_table) == in_log))
         })
     }
 
@@ -250,7 +310,7 @@ impl NamedStream {
         let mut known = locked(&self.erasures.requests);
         let mut requests = known.take().map_or_else(|| dir.erasures(&self.table), Ok)?;
         change(&mut requests)?;
-        requests.retain(|request| request.is_in_files() || request.is_in_log());
+        requests.retain(|request| request.is_in_files() || request.is_in_log() || request.is_unchecked());
         dir.save_erasures(&self.table, &requests)?;
         *known = Some(requests);
         Ok(())
@@ -260,6 +320,10 @@ impl NamedStream {
 impl Request {
     fn is_in_table(&self) -> bool {
         !self.records.is_empty()
+    }
+
+    fn is_unchecked(&self) -> bool {
+        !self.is_checked && !self.taken_out.is_empty()
     }
 
     fn is_in_files(&self) -> bool {

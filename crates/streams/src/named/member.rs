@@ -216,6 +216,7 @@ impl NamedStream {
                 accept_loss(&store, &self.stream.log().clock)
                     .and_then(|_| continue_store(&plan, &log, &store, how))
             })?;
+            self.doubt_erasures();
         }
         self.configured.notify_one();
         self.output.refresh()?;

@@ -101,13 +101,17 @@ impl Erasing {
         let of =
             |count: u64, what: String| (count > 0).then(|| format!("{} {what}", counted(count, "record")));
         let left = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
+        let stay = match self.files_stay_ms {
+            Some(0) => "which are due to be removed".to_owned(),
+            _ => format!("for {left} of the grace"),
+        };
         let until = self
             .log_waits_for
             .as_ref()
             .map(|names| format!(", until these consumers have read them: {names}"));
         let places = [
             of(self.in_table, "in the table".to_owned()),
-            of(self.in_files, format!("in replaced files and their copies, for {left} of the grace")),
+            of(self.in_files, format!("in replaced files and their copies, {stay}")),
             of(self.in_log, format!("in the log{}", until.unwrap_or_default())),
         ];
         places.into_iter().flatten().collect()
