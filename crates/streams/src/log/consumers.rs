@@ -54,10 +54,14 @@ impl Readings {
         record: RecordRef,
         clock: &Clock,
     ) -> Result<(), Error> {
-        // This refuses a name that is none, before it is remembered.
-        log.consumer_status(name)?;
         let known = self.of(name);
         let read = locked(&known);
+        let mut consumer = log.consumer(name).inspect_err(|error| {
+            // A name that is none must not be remembered.
+            if matches!(error, rtrans::Error::BadName { .. }) {
+                locked(&self.0).remove(name);
+            }
+        })?;
         let (position, _) = record.find(log)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
             if read.is_none() && generation > 0 {
@@ -68,7 +72,7 @@ impl Readings {
             let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
             log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))?;
         }
-        Ok(log.consumer(name)?.reset(position)?)
+        Ok(consumer.reset(position)?)
     }
 
     pub(crate) fn leave(&self, log: &Reader, name: &str) -> Result<(), Error> {

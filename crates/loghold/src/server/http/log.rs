@@ -262,13 +262,16 @@ pub(super) async fn commit(
     Committing { name, position }: Committing,
 ) -> Result<Json<LogReport>, Problem> {
     let stream = stream_of(&call)?;
-    // A trim would remove what a sealer or a relay skips.
-    if let Err(refusal) = call.expect(Scope::Administer) {
-        let (stream, name) = (stream.clone(), name.clone());
-        blocking(move || if stream.is_own_consumer(&name) { Err(refusal) } else { Ok(()) }).await?;
-    }
-    stream.change(Change::Commit(name.clone(), position.0)).await?;
-    blocking(move || Ok(Json(LogReport::of(&stream, stream.state_of(&name)?)))).await
+    let may_administer = call.expect(Scope::Administer);
+    // All in one thread, because each change of threads adds to the time of a commit.
+    blocking(move || {
+        // A trim would remove what a sealer or a relay skips.
+        may_administer
+            .or_else(|refusal| if stream.is_own_consumer(&name) { Err(refusal) } else { Ok(()) })?;
+        stream.change_and_wait(Change::Commit(name.clone(), position.0))?;
+        Ok(Json(LogReport::of(&stream, stream.state_of(&name)?)))
+    })
+    .await
 }
 
 pub(super) async fn leave(call: Call, Leaving { name }: Leaving) -> Result<Json<LogReport>, Problem> {
