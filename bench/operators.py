@@ -21,9 +21,8 @@ import urllib.request
 from collections.abc import Callable
 
 from growth import run
-from serve_kit import free_port, running
+from serve_kit import built, free_port, running
 
-ROOT = pathlib.Path(__file__).parent
 
 
 def load(program: pathlib.Path, *words: object) -> tuple[float, float, float]:
@@ -155,10 +154,7 @@ def main() -> None:
     parser.add_argument("--chunks", type=int, default=100_000)
     parser.add_argument("--streams", type=int, default=1000)
     given = parser.parse_args()
-    manifest = ["--manifest-path", str(ROOT / "Cargo.toml")]
-    subprocess.run(["cargo", "build", "--quiet", "--release", "--package", "bench-load", *manifest], check=True)
-    metadata = subprocess.run(["cargo", "metadata", "--format-version=1", "--no-deps", *manifest], check=True, capture_output=True)
-    client = pathlib.Path(json.loads(metadata.stdout)["target_directory"]) / "release/bench-load"
+    client = built("bench-load")
     home = pathlib.Path(tempfile.mkdtemp(prefix="loghold-bench-"))
     try:
         make_chunks(home / "hold", given.loghold, given.chunks)

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import json
 import os
 import pathlib
 import socket
@@ -16,6 +17,14 @@ import pyarrow.dataset  # type: ignore[import-untyped]
 import pyarrow.fs  # type: ignore[import-untyped]
 
 KEYS = {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_REGION": "us-east-1", "AWS_ALLOW_HTTP": "true"}
+
+
+def built(package: str) -> pathlib.Path:
+    """Builds a program of the benchmarks, and returns its path."""
+    manifest = ["--manifest-path", str(pathlib.Path(__file__).parent / "Cargo.toml")]
+    subprocess.run(["cargo", "build", "--quiet", "--release", "--package", package, *manifest], check=True)
+    metadata = subprocess.run(["cargo", "metadata", "--format-version=1", "--no-deps", *manifest], check=True, capture_output=True)
+    return pathlib.Path(json.loads(metadata.stdout)["target_directory"]) / "release" / package
 
 
 def free_port() -> int:

@@ -147,6 +147,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/operators.py",
         "bench/growth.py",
         "bench/relay.py",
+        "bench/year.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",
