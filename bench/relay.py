@@ -12,8 +12,8 @@ import subprocess
 import tempfile
 import time
 
-from operators import ROOT, load, spread
-from serve_kit import free_port, running
+from operators import load, spread
+from serve_kit import built, free_port, running
 
 RECORDS = 60_000
 
@@ -42,9 +42,7 @@ def main() -> None:
     parser.add_argument("--loghold", required=True, help="the program")
     parser.add_argument("--rounds", type=int, default=5)
     given = parser.parse_args()
-    manifest = ["--manifest-path", str(ROOT / "Cargo.toml")]
-    subprocess.run(["cargo", "build", "--quiet", "--release", "--package", "bench-load", *manifest], check=True)
-    client = ROOT / "target/release/bench-load"
+    client = built("bench-load")
     home = pathlib.Path(tempfile.mkdtemp(prefix="loghold-bench-"))
     try:
         plain, ours = [], []
