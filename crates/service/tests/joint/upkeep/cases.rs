@@ -29,7 +29,7 @@ impl Site {
         SealedTables::of(&self.bucket.store()).look().unwrap()
     }
 
-    fn rows(&self) -> Vec<u64> {
+    pub(super) fn rows(&self) -> Vec<u64> {
         self.table()
             .chunks()
             .iter()
@@ -44,7 +44,7 @@ impl Site {
     }
 }
 
-fn settle(keeper: &mut Keeper) {
+pub(super) fn settle(keeper: &mut Keeper) {
     while keeper.step().unwrap().next_in == Some(Duration::ZERO) {}
 }
 

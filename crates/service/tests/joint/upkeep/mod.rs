@@ -6,6 +6,7 @@
 mod actors;
 mod cases;
 mod judge;
+mod stalls;
 mod store;
 
 use std::collections::BTreeMap;
