@@ -14,7 +14,7 @@ use crate::place::Created;
 use crate::store::Store;
 use crate::summary::Summary;
 
-/// What is left of a chain that has lost manifests or epochs.
+/// The remains of a chain that has lost manifests or epochs.
 #[derive(Debug, Default)]
 pub struct Salvage {
     /// By their first records. Of two with the same record, the later one stays.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// What is known about the rows of a chunk. Only a store with epochs has summaries: they contain values of rows, so
+/// The facts about the rows of a chunk. Only a store with epochs has summaries: they contain values of rows, so
 /// they must not be in a manifest that stays for ever.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

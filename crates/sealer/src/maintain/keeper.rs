@@ -58,7 +58,7 @@ pub struct Keeper {
     pin: Option<(Option<u64>, Duration)>,
 }
 
-/// What a step has done.
+/// The result of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Kept {

@@ -11,7 +11,7 @@ use crate::seal::publishing::RACES_MAX;
 /// How many bytes of the newest chunks are read in full. Merges read these, and stop at a damaged file.
 const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 
-/// What a store has lost.
+/// The parts that a store has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Loss {

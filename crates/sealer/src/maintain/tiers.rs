@@ -14,7 +14,7 @@ const FAN: usize = 16;
 /// The most chunks in one merge, so that a backlog is merged step by step.
 const CHUNKS_MAX: usize = 4096;
 
-/// What the rule needs to know of a live chunk.
+/// A live chunk, as far as the rule needs to know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
     pub(crate) bytes: u64,

@@ -1,6 +1,6 @@
 //! Erasures: take the values of some records out of a stream's table, its store, its log and the daemon's copies.
 //!
-//! An erasure is written down before it begins, and each of its steps can be repeated. So it goes on after a restart.
+//! An erasure is written down before it begins, and each of its steps can be repeated. So it continues after a restart.
 
 use std::mem::take;
 use std::sync::Mutex;
@@ -60,7 +60,7 @@ pub(crate) struct Erasures {
     hindrances: Mutex<Hindrances>,
 }
 
-/// What the last step has found.
+/// The findings of the last step.
 #[derive(Clone, Debug, Default)]
 struct Hindrances {
     failure: Option<String>,

@@ -7,12 +7,12 @@ use sealer::{Expiry, Upkeep};
 use crate::log::keep::Keep;
 use crate::named::name::{expect_stream_name, table_of};
 
-/// What holds for all named streams. It can change while they run.
+/// The rules for all named streams. They can change while the streams run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// How long a record waits at most until it is sealed.
     pub seal_after: Duration,
-    /// What the logs keep of the records that are sealed.
+    /// The bounds for the sealed records that the logs keep.
     pub keep: Vec<Keep>,
     /// How long dead files stay for the queries that are running.
     pub grace: Duration,

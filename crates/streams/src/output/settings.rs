@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sealer::{Manifest, Misfits, Plan, Store, Untaken, Upkeep};
 
-/// Where a plan comes from, and who hears of its sealing. The methods may block the thread.
+/// The source of a plan, which also hears of its sealing. The methods may block the thread.
 pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Returns the plan as it is now.
     ///
@@ -46,7 +46,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     fn report(&self, event: Event<'_>);
 }
 
-/// What a sealer or its keeper has done.
+/// Something that a sealer or its keeper has done.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// It has begun, with this plan.
@@ -83,7 +83,7 @@ pub enum Sealing {
 pub struct OutputSettings {
     /// The name of the plan, such as the path of its file. An output with the same name stays the same one.
     pub name: String,
-    /// Where the plan comes from.
+    /// The source of the plan.
     pub source: Arc<dyn PlanSource>,
     /// Whether it is sealed here.
     pub sealing: Sealing,

@@ -32,7 +32,7 @@ pub(super) struct ErasingReport {
     log_waits_for: Option<String>,
     /// Why the last step has failed. It is tried again.
     failure: Option<String>,
-    /// Where the daemon cannot remove values.
+    /// The places where the daemon cannot remove values.
     beyond_reach: Vec<&'static str>,
 }
 

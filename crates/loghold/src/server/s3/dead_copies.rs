@@ -16,7 +16,7 @@ use crate::server::peers::layered_store::AnyStore;
 /// How often the cache is compared with a bucket. That takes one list for each dataset with files in the cache.
 const COMPARE_EVERY: Duration = Duration::from_hours(1);
 
-/// What this daemon has of the tables of its own streams.
+/// The copies that this daemon has of the tables of its own streams.
 #[derive(Debug)]
 pub(super) struct OwnCopies {
     pub(super) objects: Objects,

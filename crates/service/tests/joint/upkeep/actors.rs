@@ -26,7 +26,7 @@ pub(super) struct Site {
     pub(super) bucket: Bucket,
     pub(super) time: ManualClock,
     pub(super) log: Log,
-    /// What `columns` says in the plans.
+    /// The value of `columns` in the plans.
     columns: &'static str,
     pub(super) upkeep: Upkeep,
 }
@@ -119,7 +119,7 @@ impl Site {
     pub(super) fn expect_tidy(&self) {
         let store = self.bucket.store();
         let mut keeper = self.keeper(&store);
-        // Rows go on expiring, so the keeper gets a last grace without that.
+        // Rows keep expiring, so the keeper gets a last grace without that.
         let mut upkeep = self.upkeep.clone();
         upkeep.expire.clear();
         keeper.configure(&upkeep);
