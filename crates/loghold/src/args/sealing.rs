@@ -198,7 +198,7 @@ pub(crate) enum StoreCommand {
         #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },
-    /// Merge small chunks once; without [upkeep] in the plan, the old ones stay
+    /// Merge small chunks once; in a store without upkeep, the old ones stay
     Compact(CompactArguments),
     /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
     Iceberg {
