@@ -56,8 +56,8 @@ fn stall_after(requests: usize, chunks: usize, work: Work) -> bool {
 }
 
 fn stall_everywhere(chunks: usize, work: Work) {
-    let stalls = (0..).take_while(|requests| stall_after(*requests, chunks, work)).count();
-    assert!(stalls > 5, "the work has made only {stalls} requests");
+    let stalls = (0..1000).take_while(|requests| stall_after(*requests, chunks, work)).count();
+    assert!((6..1000).contains(&stalls), "the work has made {stalls} requests");
 }
 
 #[test]
