@@ -51,7 +51,9 @@ def test_the_program_that_git_installs_runs(target, place):
         pytest.skip("this is no clone")
     # The same settings as for the tests of the workspace, so that these packages are not built again.
     alike = [word for name in ("hex", "serde_json", "tokio") for word in ("--config", f"profile.dev.package.{name}.opt-level=1")]
-    cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", ROOT.as_uri(), "--root", str(place), "loghold")
+    # Under the same URL, cargo would use the packages that it has built from an earlier commit.
+    (place / "clone").symlink_to(ROOT)
+    cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", (place / "clone").as_uri(), "--root", str(place), "loghold")
     done = subprocess.run([place / "bin/loghold", "demo", "--chunks", "4"], cwd=place, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done
     assert "8. the hold is closed and opened again" in done.stdout, done
@@ -67,6 +69,9 @@ def unpacked(place: pathlib.Path) -> dict[str, pathlib.Path]:
         with tarfile.open(packed / f"package/{name}-0.1.0.crate") as crate:
             # Python 3.11.3 and earlier have no filters.
             crate.extractall(packed, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
+    # All files of a package have one old time, at which cargo would take an earlier build for fresh.
+    for source in packed.rglob("*.rs"):
+        source.touch()
     return {name: packed / f"{name}-0.1.0" for name in names}
 
 
