@@ -113,10 +113,10 @@ def read(stream: Streaming, blocks: str) -> list[tuple[int, Any]]:
 
 
 def live(store: pathlib.Path) -> dict[str, dict[str, bytes]]:
-    """Returns the files of each chunk that no other has replaced."""
+    """Returns the files of each chunk that no other has replaced. The mark of an epoch has no chunk."""
     manifests = [json.loads(path.read_text()) for path in sorted(store.glob("manifests/0*.json"))]
     replaced = {id for manifest in manifests for id in manifest.get("replaces", [])}
-    chunks = (manifest for manifest in manifests if manifest["chunk"] not in replaced)
+    chunks = (manifest for manifest in manifests if manifest["chunk"] and manifest["chunk"] not in replaced)
     return {f"0x{chunk['chunk']}": {name: (store / chunk["path"] / name).read_bytes() for name in chunk["files"]} for chunk in chunks}
 
 
