@@ -51,9 +51,8 @@ def test_the_program_that_git_installs_runs(target, place):
         pytest.skip("this is no clone")
     # The same settings as for the tests of the workspace, so that these packages are not built again.
     alike = [word for name in ("hex", "serde_json", "tokio") for word in ("--config", f"profile.dev.package.{name}.opt-level=1")]
-    # Under the same URL, cargo would use the packages that it has built from an earlier commit.
-    (place / "clone").symlink_to(ROOT)
-    cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", (place / "clone").as_uri(), "--root", str(place), "loghold")
+    # Cargo takes crates from an earlier commit's install for fresh, so a used target directory may need `cargo clean`.
+    cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", ROOT.as_uri(), "--root", str(place), "loghold")
     done = subprocess.run([place / "bin/loghold", "demo", "--chunks", "4"], cwd=place, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done
     assert "8. the hold is closed and opened again" in done.stdout, done
