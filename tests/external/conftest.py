@@ -5,6 +5,7 @@ import os
 import pathlib
 import random
 import shutil
+import socketserver
 import subprocess
 import tempfile
 import warnings
@@ -16,6 +17,8 @@ from hold import Hold
 from origin import Origin
 from servers import Garage, Moto, OtherMoto, S3sFs
 
+# Python's servers let five connections wait, and reset further ones. A check of a store opens sixteen at once.
+socketserver.TCPServer.request_queue_size = 1024
 
 # The slowest files come first, so that no worker starts one of them at the end.
 LONGEST_FIRST = ["test_fleet", "test_machines", "test_packages", "test_serve_bucket", "test_progress", "test_engine_versions", "test_log_calls"]

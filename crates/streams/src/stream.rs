@@ -278,7 +278,12 @@ impl Stream {
     pub fn backlogs(&self) -> Vec<Backlog> {
         let backlog = |output: &Arc<Output>| {
             let plan = output.known_plan()?;
-            let sealer = self.state_of(&plan.consumer).ok()?.consumers.pop()?;
+            let log = self.reader().ok()?;
+            // A sealer that has not begun yet is no consumer, and all records wait for it.
+            let lag = log.next_id().get().saturating_sub(log.first_id().get());
+            let unbegun = || ConsumerStatus { name: plan.consumer.clone(), position: None, lag };
+            let status = log.consumer_status(&plan.consumer).ok()?.unwrap_or_else(unbegun);
+            let sealer = self.state_with(&log, [status]).consumers.pop()?;
             let (records, waits) = (sealer.status.lag, sealer.waits.unwrap_or_default());
             Some(Backlog {
                 dataset: plan.dataset.clone(),
