@@ -12,6 +12,7 @@
 //! | [`Misfits`], [`Untaken`] | the records that fit no table, and the values that no column takes |
 //! | [`Reading`] | the records of the chunks, then those of the log, as [`Line`]s |
 //! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the same as Iceberg tables |
+//! | [`NewestRows`] | the last rows of a table, as text for people |
 //! | [`LiveStore`] | the same as objects, for engines that list files |
 //! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
 //! | [`Keeper`], [`Upkeep`] | merges chunks, lets rows expire, erases rows, and removes dead files |
@@ -98,6 +99,7 @@ pub use plan::{
 pub use proposal::Proposal;
 pub use read::live_store::{LiveStore, Snapshots};
 pub use read::live_tables::{LiveTables, Outlook};
+pub use read::newest::NewestRows;
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
 pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};

@@ -3,6 +3,7 @@
 pub(crate) mod head;
 pub(crate) mod live_store;
 pub(crate) mod live_tables;
+pub(crate) mod newest;
 pub(crate) mod objects;
 pub(crate) mod reading;
 pub(crate) mod stored_rows;

@@ -166,12 +166,16 @@ fn record(batch: &RecordBatch, row: usize, id: TransId) -> Option<Record> {
 /// Returns a time as text. Some sealed numbers are beyond every calendar, and stay numbers.
 fn time<T: ArrowTimestampType>(column: &dyn Array, row: usize) -> Option<Value> {
     let times = column.as_primitive_opt::<T>()?;
-    let text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
+    let mut text = times.value_as_datetime(row).map(|time| rfc3339(time.and_utc()));
+    // Only a table that shapes itself has times without a zone.
+    if let Some(text) = text.as_mut().filter(|_| times.timezone().is_none()) {
+        text.truncate(text.trim_end_matches('Z').len());
+    }
     Some(text.map_or_else(|| times.value(row).into(), Value::from))
 }
 
 /// Returns a cell as JSON: bytes as `0x` and digits, times as RFC 3339.
-fn value(column: &dyn Array, row: usize) -> Option<Value> {
+pub(super) fn value(column: &dyn Array, row: usize) -> Option<Value> {
     if column.is_null(row) {
         return Some(Value::Null);
     }
@@ -197,6 +201,11 @@ fn value(column: &dyn Array, row: usize) -> Option<Value> {
         DataType::List(_) => {
             let items = column.as_list_opt::<i32>()?.value(row);
             (0..items.len()).map(|item| value(items.as_ref(), item)).collect::<Option<Vec<_>>>()?.into()
+        }
+        DataType::Struct(fields) => {
+            let cells = fields.iter().zip(column.as_struct_opt()?.columns());
+            let cells = cells.map(|(field, cells)| Some((field.name().clone(), value(cells.as_ref(), row)?)));
+            cells.collect::<Option<Map<_, _>>>()?.into()
         }
         DataType::Utf8 => Value::from(column.as_string_opt::<i32>()?.value(row)),
         DataType::Binary => {
