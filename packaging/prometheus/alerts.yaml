@@ -1,4 +1,5 @@
-# Rules for Prometheus. `code` names the row in docs/repairing.md that says what to do.
+# Rules for Prometheus. `code` names the row in docs/reference/conditions.md that says what to do.
+# An alert about a named stream has the label `stream`.
 groups:
   - name: loghold
     rules:
@@ -58,35 +59,35 @@ groups:
         labels: {severity: page}
         annotations: {code: bucket_refuses, summary: "A bucket cannot be read by {{ $labels.instance }}"}
       - alert: LogholdLogFull
-        expr: loghold_condition{code="log_full"} > 0
+        expr: loghold_stream_condition{code="log_full"} > 0 or on (job, instance) loghold_condition{code="log_full"} > 0
         for: 2m
         labels: {severity: page}
-        annotations: {code: log_full, summary: "There is no room for records on {{ $labels.instance }}"}
+        annotations: {code: log_full, summary: "There is no room for records of {{ with $labels.stream }}the stream {{ . }}{{ else }}the logs{{ end }} on {{ $labels.instance }}"}
       - alert: LogholdLogFailed
-        expr: loghold_condition{code="log_failed"} > 0
+        expr: loghold_stream_condition{code="log_failed"} > 0 or on (job, instance) loghold_condition{code="log_failed"} > 0
         for: 1m
         labels: {severity: page}
-        annotations: {code: log_failed, summary: "The log on {{ $labels.instance }} takes no records"}
+        annotations: {code: log_failed, summary: "No records can be appended to {{ with $labels.stream }}the stream {{ . }}{{ else }}a log{{ end }} on {{ $labels.instance }}"}
       - alert: LogholdLogAway
         expr: loghold_condition{code="log_away"} > 0
         for: 2m
         labels: {severity: page}
         annotations: {code: log_away, summary: "The log of {{ $labels.instance }} cannot be read"}
       - alert: LogholdJobFailing
-        expr: loghold_condition{code="job_failing"} > 0
+        expr: loghold_stream_condition{code="job_failing"} > 0 or on (job, instance) loghold_condition{code="job_failing"} > 0
         for: 5m
         labels: {severity: page}
-        annotations: {code: job_failing, summary: "A sealer or follower fails on {{ $labels.instance }}"}
+        annotations: {code: job_failing, summary: "New records of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} do not arrive, because a sealer or a follower fails"}
       - alert: LogholdTableFailing
-        expr: loghold_condition{code="table_failing"} > 0
+        expr: loghold_stream_condition{code="table_failing"} > 0 or on (job, instance) loghold_condition{code="table_failing"} > 0
         for: 1m
         labels: {severity: page}
-        annotations: {code: table_failing, summary: "The tables of a log on {{ $labels.instance }} cannot be read"}
+        annotations: {code: table_failing, summary: "The rows of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} cannot be queried"}
       - alert: LogholdSealerStuck
-        expr: loghold_condition{code="sealer_stuck"} > 0
+        expr: loghold_stream_condition{code="sealer_stuck"} > 0 or on (job, instance) loghold_condition{code="sealer_stuck"} > 0
         for: 5m
         labels: {severity: page}
-        annotations: {code: sealer_stuck, summary: "A sealer on {{ $labels.instance }} has work, and does not get on"}
+        annotations: {code: sealer_stuck, summary: "New records of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} do not reach the store"}
       - alert: LogholdSealingHalted
         expr: loghold_condition{code="sealing_halted"} > 0
         for: 5m
@@ -103,35 +104,35 @@ groups:
         labels: {severity: ticket}
         annotations: {code: records_rejected, summary: "Records on {{ $labels.instance }} fit no table"}
       - alert: LogholdFilesMissing
-        expr: loghold_condition{code="files_missing"} > 0
+        expr: loghold_stream_condition{code="files_missing"} > 0 or on (job, instance) loghold_condition{code="files_missing"} > 0
         for: 1m
         labels: {severity: page}
-        annotations: {code: files_missing, summary: "Files of a dataset of {{ $labels.instance }} are missing in its store"}
+        annotations: {code: files_missing, summary: "Files of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} are missing in the store"}
       - alert: LogholdUpkeepFailing
-        expr: loghold_condition{code="upkeep_failing"} > 0
+        expr: loghold_stream_condition{code="upkeep_failing"} > 0 or on (job, instance) loghold_condition{code="upkeep_failing"} > 0
         for: 15m
         labels: {severity: ticket}
-        annotations: {code: upkeep_failing, summary: "{{ $labels.instance }} cannot merge, erase or remove files of a dataset"}
+        annotations: {code: upkeep_failing, summary: "Files of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} cannot be merged, erased or removed"}
       - alert: LogholdExpiryLate
-        expr: loghold_condition{code="expiry_late"} > 0
+        expr: loghold_stream_condition{code="expiry_late"} > 0 or on (job, instance) loghold_condition{code="expiry_late"} > 0
         for: 15m
         labels: {severity: ticket}
-        annotations: {code: expiry_late, summary: "Old rows stay, because the clock of {{ $labels.instance }} has jumped ahead"}
+        annotations: {code: expiry_late, summary: "Old rows of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} stay, because the clock has jumped ahead"}
       - alert: LogholdRelayStuck
-        expr: loghold_condition{code="relay_stuck"} > 0
+        expr: loghold_stream_condition{code="relay_stuck"} > 0 or on (job, instance) loghold_condition{code="relay_stuck"} > 0
         for: 2m
         labels: {severity: page}
-        annotations: {code: relay_stuck, summary: "Records of {{ $labels.instance }} are not copied to other machines"}
+        annotations: {code: relay_stuck, summary: "Records of {{ with $labels.stream }}the stream {{ . }}{{ else }}a log{{ end }} on {{ $labels.instance }} are not copied to other machines"}
       - alert: LogholdNamespaceLost
         expr: loghold_condition{code="namespace_lost"} > 0
         for: 2m
         labels: {severity: page}
         annotations: {code: namespace_lost, summary: "Another daemon has taken the streams of {{ $labels.instance }} over"}
       - alert: LogholdConsumerStuck
-        expr: loghold_condition{code="consumer_stuck"} > 0
+        expr: loghold_stream_condition{code="consumer_stuck"} > 0 or on (job, instance) loghold_condition{code="consumer_stuck"} > 0
         for: 15m
         labels: {severity: ticket}
-        annotations: {code: consumer_stuck, summary: "A consumer on {{ $labels.instance }} does not move on"}
+        annotations: {code: consumer_stuck, summary: "A consumer of {{ with $labels.stream }}the stream {{ . }}{{ else }}a log{{ end }} on {{ $labels.instance }} has stopped reading"}
       - alert: LogholdFollowerStuck
         expr: loghold_condition{code="follower_stuck"} > 0
         for: 5m
@@ -143,30 +144,30 @@ groups:
         labels: {severity: ticket}
         annotations: {code: settings_refused, summary: "{{ $labels.instance }} runs with earlier settings than its files have"}
       - alert: LogholdConsumerLags
-        expr: loghold_log_consumer_wait_seconds > 6 * 3600
+        expr: loghold_stream_consumer_wait_seconds > 6 * 3600 or loghold_log_consumer_wait_seconds > 6 * 3600
         for: 15m
         labels: {severity: ticket}
-        annotations: {code: consumer_lags, summary: "The consumer {{ $labels.consumer }} on {{ $labels.instance }} is six hours behind"}
+        annotations: {code: consumer_lags, summary: "The consumer {{ $labels.consumer }} of {{ with $labels.stream }}the stream {{ . }}{{ else }}the log{{ end }} on {{ $labels.instance }} is six hours behind"}
       - alert: LogholdLogFillsUp
         expr: predict_linear(loghold_log_disk_free_bytes[6h], 86400) < 0
         for: 1h
         labels: {severity: ticket}
-        annotations: {code: log_fills, summary: "The disk of the log on {{ $labels.instance }} is full within a day"}
+        annotations: {code: log_fills, summary: "The disk of the logs on {{ $labels.instance }} is full within a day"}
       - alert: LogholdAppendsRefused
-        expr: rate(loghold_log_appends_refused_total[5m]) > 0
+        expr: rate(loghold_stream_appends_refused_total[5m]) > 0 or rate(loghold_log_appends_refused_total[5m]) > 0
         for: 15m
         labels: {severity: ticket}
-        annotations: {code: appends_refused, summary: "{{ $labels.instance }} keeps refusing appends"}
+        annotations: {code: appends_refused, summary: "Appends to {{ with $labels.stream }}the stream {{ . }}{{ else }}the log{{ end }} on {{ $labels.instance }} keep failing"}
       - alert: LogholdQueriesFail
         expr: rate(loghold_s3_answers_total{status="5xx"}[5m]) > 0 or rate(loghold_catalog_answers_total{status="5xx"}[5m]) > 0
         for: 10m
         labels: {severity: page}
         annotations: {code: queries_fail, summary: "{{ $labels.instance }} keeps answering engines with errors"}
       - alert: LogholdLogNotTrimmed
-        expr: loghold_condition{code="log_not_trimmed"} > 0
+        expr: loghold_stream_condition{code="log_not_trimmed"} > 0 or on (job, instance) loghold_condition{code="log_not_trimmed"} > 0
         for: 1h
         labels: {severity: ticket}
-        annotations: {code: log_not_trimmed, summary: "Old records of the log on {{ $labels.instance }} cannot be removed"}
+        annotations: {code: log_not_trimmed, summary: "Old records cannot be removed from {{ with $labels.stream }}the stream {{ . }}{{ else }}a log{{ end }} on {{ $labels.instance }}"}
       - alert: LogholdCertificateEnds
         expr: loghold_condition{code="certificate_ends"} > 0
         for: 1h

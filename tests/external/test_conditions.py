@@ -37,7 +37,7 @@ def served(binary, place, browser):
 
 def shown_on(page):
     """Returns the troubles that the page shows, without the advice."""
-    return page.evaluate("[...document.querySelectorAll('#troubles:not([hidden]) li')].map(item => item.firstChild.data.replace(/: $/, ''))")
+    return page.evaluate("[...document.querySelectorAll('#troubles:not([hidden]) strong')].map(item => item.textContent)")
 
 
 def expect(hold, operator, *codes):
@@ -47,9 +47,9 @@ def expect(hold, operator, *codes):
     assert status["is_well"] == (not codes) and sorted(one["code"] for one in status["troubles"]) == sorted(codes), status
     assert all(one["for_ms"] >= 0 for one in status["troubles"])
     if page := getattr(operator, "page", None):
-        told = [one["what"] for one in status["troubles"]]
+        told = [one["what"][0].upper() + one["what"][1:] + "." for one in status["troubles"]]
         until(lambda: shown_on(page) == told, f"the page says {told}", 20)
-        assert page.locator("#verdict").inner_text().startswith(told[0] if told else "All is well")
+        assert page.locator("#verdict").inner_text().startswith(f"{len(told)} thing" if told else "All is well")
     assert operator.ready().count("[!]") == len(codes)
     conditions = {key[1] for key, value in operator.metrics().items() if key[0] == "loghold_condition" and value}
     assert conditions == set(codes)

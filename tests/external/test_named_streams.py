@@ -233,7 +233,7 @@ def test_a_restored_directory_says_what_it_lacks_and_keeps_the_records_of_both(i
     send(idle, "orders", 3)
 
     def advised() -> str:
-        return " ".join(trouble["what"] for trouble in idle.ask("/v1/status")["troubles"] if "--take-over" in trouble["what"])
+        return " ".join(trouble["what"] for trouble in idle.ask("/v1/status")["troubles"] if "--take-over" in trouble["what"] + trouble["advice"])
 
     until(lambda: "orders" in advised() and "later" in advised(), "both streams are named")
     idle.kill()

@@ -30,19 +30,31 @@ def dashboard():
     return json.loads((ROOT / "packaging/grafana/loghold.json").read_text(encoding="utf-8"))
 
 
+def panels():
+    """Returns all panels, also those within a row."""
+    return [panel for top in dashboard()["panels"] for panel in top.get("panels", [top])]
+
+
 @pytest.fixture
 def told(binary, place):
-    """Returns the metrics of a daemon that serves a bucket and a log and is in a fleet, by name and label."""
+    """Returns the metrics of a daemon with a stream in trouble, a bucket, a log and a fleet, by name and label."""
     (place / "files").mkdir()
     (place / "store").mkdir()
     log = ServedLog(binary, place)
     hold, fleet = Hold(binary, place / "data", {"LOGHOLD_WORKER": "one"}), f"file://{place}/store"
-    serving = Serving(hold, None, "--http", "0", "--bucket", f"here={place}/files", "--fleet", fleet, "--log", log.directory, "--plan", log.plan())
+    parts = ("--bucket", f"here={place}/files", "--fleet", fleet, "--log", log.directory, "--plan", log.plan())
+    serving = Serving(hold, None, place / "streams", "--http", "0", *parts)
     log.append([b"this makes the daemon the writer"])
     operator, planner = Operator(serving), hold.start("fleet", "run", "--fleet", fleet, "--every", "1s")
     try:
         until(lambda: any(name == "loghold_fleet_workers" for name, *_ in operator.metrics()), "it knows what the planner saw")
-        yield set(operator.metrics())
+        operator.ask("/v1/streams/orders/records", 201, "POST", "{}")
+        operator.ask("/v1/streams/orders/records?consumer=billing")
+        until(lambda: ("loghold_stream_rows", "orders") in operator.metrics(), "the stream's table is read")
+        known = set(operator.metrics())
+        (place / "streams/streams/orders/log").rename(place / "elsewhere")
+        until(lambda: ("loghold_stream_condition", "orders", "table_failing") in operator.metrics(), "the log is missed")
+        yield known | set(operator.metrics())
     finally:
         planner.kill()
         ended = serving.stop()
@@ -50,7 +62,7 @@ def told(binary, place):
 
 
 def test_alerts_and_panels_ask_for_metrics_that_there_are(told):
-    asked = [rule["expr"] for rule in alerts()] + [target["expr"] for panel in dashboard()["panels"] for target in panel["targets"]]
+    asked = [rule["expr"] for rule in alerts()] + [target["expr"] for panel in panels() for target in panel["targets"]]
     names = {name for expression in asked for name in re.findall(r"\bloghold_\w+", expression)}
     known = {name for name, *_ in told}
     assert len(names) > 12 and names <= known, names - known
@@ -63,7 +75,7 @@ def test_each_condition_has_an_alert(told):
 
 
 def test_each_alert_has_a_row_that_says_what_to_do():
-    page = (ROOT / "docs/repairing.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/conditions.md").read_text(encoding="utf-8")
     for rule in alerts():
         assert f"\n| `{rule['annotations']['code']}` |" in page, rule["alert"]
 

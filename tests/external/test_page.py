@@ -65,7 +65,7 @@ def test_a_worker_shows_its_fleet(browser, binary, place):
     until(lambda: hold.run("fleet", "plan", "--fleet", f"file://{place}/store", code=None).code == 0, "it has joined")
     page = opened(browser, serving)
     expect(page.locator("#fleet tbody")).to_contain_text(MARKUP, timeout=20_000)
-    expect(page.locator("#fleet p")).to_have_text("Plan 1")
+    expect(page.locator("#fleet p")).to_have_text("Placement 1")
     assert Axe().run(page).violations_count == 0 and page.faults == []
     page.close()
     assert serving.stop().code == 0
@@ -85,7 +85,8 @@ def test_the_page_tells_what_happens_and_goes_on_after_a_restart(browser, story,
 
     write_descriptors(place / "none.json", [descriptor("blocks", 20, 30, {"a.parquet": f"file://{files}/none"})])
     hold.run("chunk", "get", "--allow-files", place / "none.json", code=None)
-    expect(verdict).to_have_text("1 chunk could not be fetched")
+    expect(verdict).to_have_text("1 thing needs care")
+    expect(page.locator("#troubles strong")).to_have_text("1 chunk could not be fetched.")
     expect(page.locator(".dataset rect.failed")).to_have_count(1)
     expect(page.locator("#missing tbody")).to_contain_text("No such file")
     assert page.title() == "! Loghold"

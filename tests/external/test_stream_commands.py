@@ -161,7 +161,8 @@ def test_streams_lists_each_stream_with_its_rows(daemon: Daemon) -> None:
     daemon.post("web-logs", LINES)
     until(lambda: daemon.run("streams", "-o", "json").json()[0]["rows"] == 2, "the rows are counted")
     heading, row = (line.split() for line in daemon.run("streams").stdout.splitlines())
-    assert heading == ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE"] and row[:3] == ["web-logs", "default.web_logs", "2"]
+    assert heading == ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE", "MISFITS", "CONSUMERS"]
+    assert row[:3] == ["web-logs", "default.web_logs", "2"]
 
 
 def test_show_names_each_surprise_and_a_pin_that_mends_it(daemon: Daemon) -> None:

@@ -136,7 +136,7 @@ pub(crate) enum Command {
     Sql(stream::SqlArguments),
     /// Print the last records of a stream, and follow it
     Tail(stream::TailArguments),
-    /// List the streams with their rows, rate, lag and size
+    /// List the streams with their rows, rate, lag, size and consumers
     Streams(stream::ServerArguments),
     /// Show a stream's columns, choose their types, erase rows, or remove it
     #[command(subcommand, arg_required_else_help = true)]
@@ -144,7 +144,7 @@ pub(crate) enum Command {
     /// Manage local chunks
     #[command(subcommand, arg_required_else_help = true)]
     Chunk(ChunkCommand),
-    /// Append to, read and maintain a log
+    /// Append to, read and maintain a single log, without a daemon
     #[command(arg_required_else_help = true)]
     Log(log::LogArguments),
     /// Print the paths of the files that contain a range of blocks
@@ -175,19 +175,23 @@ pub(crate) enum Command {
     /// Share the chunks of a store among many workers
     #[command(subcommand, arg_required_else_help = true, after_help = fleet::FLEET_HELP)]
     Fleet(fleet::FleetCommand),
-    /// Show whether all is well, which blocks are here, and what is missing
+    /// Show whether all is well, and what to do if it is not
     Status {
         /// End with the exit code 1 if something needs care
         #[arg(long)]
         check: bool,
+        #[command(flatten)]
+        watched: stream::WatchedArguments,
     },
-    /// Show the status and the download rate, updated every two seconds
+    /// Show the status with the last hour's rates, updated every two seconds
     Top {
         /// Time between two updates
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
         interval: Duration,
+        #[command(flatten)]
+        watched: stream::WatchedArguments,
     },
-    /// Take records into named streams, and serve them and buckets to SQL engines
+    /// Run the daemon, which takes records and serves their tables to SQL engines
     #[command(after_help = serve::SERVE_HELP)]
     Serve(serve::ServeArguments),
     /// Show the settings of `serve`

@@ -14,7 +14,7 @@ use crate::exit::{Exit, Outcome};
 use crate::id_prefix::short_id;
 use crate::output::print_rows;
 use crate::path_report::PathReport;
-use quantity::show_bytes;
+use quantity::{milliseconds, show_bytes};
 
 /// A range of blocks, without `end`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -131,10 +131,6 @@ pub(crate) fn state_word(state: ChunkState) -> &'static str {
         ChunkState::Partial => "partial",
         _ => "unknown",
     }
-}
-
-pub(crate) fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the word for a kind of failure in JSON.

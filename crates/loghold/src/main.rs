@@ -40,6 +40,7 @@ mod size_limit;
 mod stop;
 mod stop_signal;
 mod store_dir;
+mod table_report;
 mod timestamp;
 mod wishes;
 

@@ -40,7 +40,7 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 30] = [
     ("error", 500, None, "The operation failed"),
     ("source_fails", 502, Some(Exit::SourceFails), "A source or a store failed"),
     ("busy", 503, None, "The server is busy: try again"),
-    ("too_many", 503, None, "Too many streams are open"),
+    ("too_many", 503, None, "Too many long answers are open"),
     ("timed_out", 504, Some(Exit::TimedOut), "The operation took too long"),
     ("disk_full", 507, Some(Exit::DiskFull), "The disk is full"),
 ];

@@ -135,6 +135,11 @@ fn scaled(digits: &str, scale: u64) -> Result<u64, String> {
     u64::try_from(total).map_err(|_| format!("{digits} of that unit is more than can be counted"))
 }
 
+/// Returns a time in whole milliseconds, as reports for programs have it.
+pub fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -44,10 +44,14 @@ pub struct Condition {
     pub concern: Concern,
     /// A sentence that names the log or the dataset, and the cause.
     pub what: String,
+    /// The named stream that it is about.
+    pub stream: Option<String>,
+    /// Whether its cause is that the log of this stream is gone, or does not continue its table.
+    pub needs_take_over: bool,
 }
 
 impl Concern {
     pub(crate) fn because(self, what: String) -> Condition {
-        Condition { concern: self, what }
+        Condition { concern: self, what, stream: None, needs_take_over: false }
     }
 }

@@ -36,7 +36,7 @@ pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 pub use named::{
     Claimed, ERASED_MAX, Erasing, Expire, Figures, Identity, IfClaimed, NamedStream, NamedStreams, Rules,
-    Site, TableCopies, parse_namespace, table_of,
+    SEALER, Site, TableCopies, parse_namespace, table_of,
 };
 pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
 pub use stream::{Stream, StreamSettings};

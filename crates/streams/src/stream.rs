@@ -262,7 +262,11 @@ impl Stream {
         Ok(self.state_with(&log, log.consumer_status(consumer)?))
     }
 
-    fn state_with(&self, log: &Reader, consumers: impl IntoIterator<Item = ConsumerStatus>) -> LogState {
+    pub(crate) fn state_with(
+        &self,
+        log: &Reader,
+        consumers: impl IntoIterator<Item = ConsumerStatus>,
+    ) -> LogState {
         let clock = &self.0.log.clock;
         let state = |status| {
             let still_for = locked(&self.0.progress).still_for(&status, clock.monotonic());
@@ -318,23 +322,30 @@ impl Stream {
     /// Returns what needs care, as far as the last looks have shown it. It waits for nothing, so it also answers
     /// while a disk or a store hangs.
     pub fn health(&self) -> Vec<Condition> {
-        let (home, now) = (self.home(), self.0.log.clock.monotonic());
+        let (home, is_silent) = (self.home().called(), self.is_disk_silent());
         let watched = locked(&self.0.watched);
         let mut conditions = watched.conditions.clone();
-        if watched.since.is_some_and(|since| now.saturating_sub(since) > LOOK_MAX) {
-            conditions =
-                vec![Concern::LogAway.because(format!("the disk of the log {home} does not answer"))];
+        if is_silent {
+            conditions = vec![
+                Concern::LogAway
+                    .because(format!("{home} takes no records, because its disk does not answer")),
+            ];
         }
         let is_away = conditions.iter().any(|condition| condition.concern == Concern::LogAway);
         if let Some(why) = watched.not_trimmed.as_ref().filter(|_| !is_away) {
             conditions.push(
-                Concern::LogNotTrimmed
-                    .because(format!("what the log {home} is not to keep does not go: {why}")),
+                Concern::LogNotTrimmed.because(format!("old records cannot be removed from {home}: {why}")),
             );
         }
         drop(watched);
         conditions.extend(self.outputs().iter().flat_map(|output| output.conditions()));
         conditions
+    }
+
+    /// Returns whether a look at the log has been waiting for the disk for a long time. It waits for nothing.
+    pub(crate) fn is_disk_silent(&self) -> bool {
+        let now = self.0.log.clock.monotonic();
+        locked(&self.0.watched).since.is_some_and(|since| now.saturating_sub(since) > LOOK_MAX)
     }
 
     /// Makes all records durable, and lets other processes write the log. Every later change fails.

@@ -38,7 +38,7 @@ pub(crate) const RUN_HELP: &str = "\
 Readers avoid a worker that is silent for --silent-after. After --lost-after other workers fetch its chunks. If several workers and more than a fifth \
 of all are silent, the planner changes nothing until they are back, or until `loghold fleet drain` gives them up.
 
-Several planners may run at the same time: one of them wins each plan, and the others continue from it.";
+Several planners may run at the same time: one of them wins each placement, and the others continue from it.";
 
 /// The place where a fleet meets.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
@@ -59,8 +59,8 @@ pub(crate) enum FleetCommand {
     #[command(after_help = RUN_HELP)]
     Run(RunArguments),
     /// Assign chunks to workers once
-    #[command(after_help = RUN_HELP)]
-    Plan(PlanArguments),
+    #[command(after_help = RUN_HELP, alias = "plan")]
+    Place(PlanArguments),
     /// Show the workers, and how many chunks each has and still lacks
     Status(Meeting),
     /// Show which workers have a block and can be read
@@ -146,10 +146,10 @@ pub(crate) struct FollowArguments {
 pub(crate) struct PlanningArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// Also share the chunks of this store; repeatable [default: as in the last plan]
+    /// Also share the chunks of this store; repeatable [default: as in the last placement]
     #[arg(long, value_name = "URL", value_parser = parse_store)]
     pub(crate) store: Vec<Url>,
-    /// How many workers should have each chunk, unless `fleet copies` has set it; repeatable [default: as in the last plan, or 1]
+    /// How many workers should have each chunk, unless `fleet copies` has set it; repeatable [default: as in the last placement, or 1]
     #[arg(long, value_name = "[WHAT=]N", value_parser = parse_copies)]
     pub(crate) copies: Vec<Rule>,
     /// Move at most this much at the same time to balance the workers, such as 1TiB [default: no limit]

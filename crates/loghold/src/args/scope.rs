@@ -32,7 +32,7 @@ const WITH_DATA_DIR: [&str; 15] = [
 const WITH_STORE: [&str; 7] = ["seal", "read", "find", "store", "fleet", "serve", "config"];
 
 /// The commands that send HTTP requests to a daemon.
-const WITH_SERVER: [&str; 5] = ["append", "sql", "tail", "streams", "stream"];
+const WITH_SERVER: [&str; 7] = ["append", "sql", "tail", "streams", "stream", "status", "top"];
 
 /// What prints no results.
 const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", "man"];
@@ -43,11 +43,14 @@ const PARAMETERS: &str = "Parameters, which never change";
 
 /// The commands of the help, by what people want to do.
 const JOBS: [(&str, &[&str]); 5] = [
-    ("Send records, and query them as tables", &["serve", "append", "sql", "tail", "streams", "stream"]),
-    ("Read data with SQL engines", &["sql-init", "config"]),
-    ("Write a log, and turn it into tables", &["log", "seal", "read", "find", "store"]),
-    ("Keep chunks on local disks", &["apply", "chunk", "files", "lease", "with", "fleet"]),
-    ("Look at what runs, and learn more", &["status", "top", "debug", "demo", "man", "completions"]),
+    ("Most people need these six", &["serve", "append", "sql", "tail", "streams", "status"]),
+    ("Look after the daemon and its streams", &["stream", "top", "config", "store"]),
+    ("Use a single log, and choose its tables yourself", &["log", "seal", "read", "find"]),
+    (
+        "Keep chunks of tables on local disks",
+        &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet"],
+    ),
+    ("Learn more, or report a bug", &["demo", "man", "completions", "debug"]),
 ];
 
 /// The whole command line, for parsing, help, completions and man pages.

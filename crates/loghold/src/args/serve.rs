@@ -120,7 +120,10 @@ pub(crate) struct ServeArguments {
     pub(crate) http_token: Option<PathBuf>,
     /// Print messages as JSON, one object per line
     #[arg(help_heading = ADVANCED)]
-    #[arg(long, env = "LOGHOLD_JSON_LOG")]
+    #[arg(long, env = "LOGHOLD_JSON_MESSAGES")]
+    pub(crate) json_messages: bool,
+    /// The released name of --json-messages
+    #[arg(long, env = "LOGHOLD_JSON_LOG", hide = true)]
     pub(crate) json_log: bool,
     /// Serve TLS with the certificates in this PEM file
     #[arg(help_heading = ACCESS)]

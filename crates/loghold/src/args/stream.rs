@@ -12,6 +12,9 @@ pub(crate) const SERVER: &str = "http://127.0.0.1:9700";
 
 const SERVER_HEADING: &str = "Server options";
 
+const TOKEN_HELP: &str =
+    "Send the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file LOGHOLD_HTTP_TOKEN_FILE]";
+
 pub(crate) const APPEND_HELP: &str = "\
 The input is JSON (an object, an array, lines, or indented values), CSV with a header, or lines of text. It may be compressed with gzip or zstd. The first append makes the stream and its table.
 
@@ -45,19 +48,31 @@ pub(crate) struct ServerArguments {
     /// The daemon's API: a URL, HOST:PORT, or a port of this machine
     #[arg(long, value_name = "URL", env = "LOGHOLD_HTTP", hide_env_values = true, default_value = SERVER, value_parser = parse_server)]
     pub(crate) server: Url,
-    #[arg(
-        help = "Send the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file LOGHOLD_HTTP_TOKEN_FILE]"
-    )]
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(help = TOKEN_HELP, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) token_file: Option<PathBuf>,
 }
 
-impl ServerArguments {
-    /// Returns what a command without these options would use.
-    pub(crate) fn of_environment() -> Option<ServerArguments> {
-        let server =
-            parse_server(&std::env::var("LOGHOLD_HTTP").unwrap_or_else(|_| SERVER.to_owned())).ok()?;
-        Some(ServerArguments { server, token_file: None })
+/// How `status` and `top` reach a daemon, unless they are given a data directory.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = SERVER_HEADING)]
+pub(crate) struct WatchedArguments {
+    #[arg(
+        help = "Ask the daemon at this URL, HOST:PORT or port [default without --data-dir: LOGHOLD_HTTP, or 9700]"
+    )]
+    #[arg(long, value_name = "URL", value_parser = parse_server)]
+    pub(crate) server: Option<Url>,
+    #[arg(help = TOKEN_HELP, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    token_file: Option<PathBuf>,
+}
+
+impl WatchedArguments {
+    /// Returns the daemon that was named, or else the one that the other commands would ask.
+    pub(crate) fn server(&self, variable: Option<&str>) -> Result<ServerArguments, String> {
+        let usual = || parse_server(variable.unwrap_or(SERVER));
+        Ok(ServerArguments {
+            server: self.server.clone().map_or_else(usual, Ok)?,
+            token_file: self.token_file.clone(),
+        })
     }
 }
 
@@ -153,6 +168,16 @@ pub(crate) enum StreamCommand {
         /// Do not ask first
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Remove a consumer, so that the log stops keeping records for it
+    RmConsumer {
+        #[command(flatten)]
+        stream: NamedStream,
+        /// The name of the consumer
+        #[arg(value_parser = parse_name)]
+        consumer: String,
         #[command(flatten)]
         server: ServerArguments,
     },

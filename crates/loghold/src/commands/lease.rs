@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
-use crate::chunk_report::milliseconds;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
@@ -23,7 +22,7 @@ use crate::selection::{
     FileReport, Question, Selection, lease_named, made_up_name, owner_text, wait_for_freed,
 };
 use crate::settings::Settings;
-use quantity::{counted, show_bytes, show_duration};
+use quantity::{counted, milliseconds, show_bytes, show_duration};
 
 /// A lease. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

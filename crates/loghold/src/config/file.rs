@@ -32,6 +32,7 @@ pub(super) struct File {
     pub(super) keys: Option<Text>,
     pub(super) http: Option<Text>,
     pub(super) http_token: Option<Text>,
+    pub(super) json_messages: bool,
     pub(super) json_log: bool,
     pub(super) tls_cert: Option<Text>,
     pub(super) tls_key: Option<Text>,

@@ -117,7 +117,9 @@ fn complete(
     over.one("keys", &mut serve.keys, file.keys, path)?;
     over.one("http", &mut serve.http, file.http, parse_address)?;
     over.one("http-token", &mut serve.http_token, file.http_token, path)?;
-    over.switch("json-log", &mut serve.json_log, file.json_log);
+    if !over.0("json-log") && !over.0("json-messages") {
+        serve.json_messages = file.json_messages || file.json_log;
+    }
     over.one("tls-cert", &mut serve.tls_cert, file.tls_cert, path)?;
     over.one("tls-key", &mut serve.tls_key, file.tls_key, path)?;
     over.one("plan", &mut serve.plan, file.plan, path)?;

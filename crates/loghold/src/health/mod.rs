@@ -1,5 +1,6 @@
 //! What needs care in this process: in its hold, in its fleet, and in the parts of `serve`.
 
+mod advice;
 pub(crate) mod outlook;
 pub(crate) mod trouble;
 
@@ -13,11 +14,18 @@ use host::{Clock, locked};
 
 use crate::health::outlook::KnownFleet;
 use crate::health::trouble::{Trouble, troubles};
+use crate::table_report::{PlannedTable, StreamsReport};
 
 /// The parts of `serve` besides its hold.
 pub(crate) trait Parts: fmt::Debug + Send + Sync {
     /// Asks each part what is wrong with it now. None of them waits for a disk or a store.
     fn troubles(&self) -> Vec<Trouble>;
+
+    /// Returns the named streams, if the daemon has a directory for them. It may wait for the disk.
+    fn streams(&self) -> Option<StreamsReport>;
+
+    /// Returns the tables of its plans. It may wait for the disk.
+    fn tables(&self) -> Vec<PlannedTable>;
 }
 
 /// Whom to ask what needs care. Cloning is cheap.
@@ -35,11 +43,16 @@ impl Health {
         Health { parts: Some(parts), ..Health::default() }
     }
 
+    /// Returns the other parts of `serve`, if this is its process.
+    pub(crate) fn parts(&self) -> Option<Arc<dyn Parts>> {
+        self.parts.as_ref().and_then(Weak::upgrade)
+    }
+
     /// Returns what needs care now.
     pub(crate) fn troubles(&self, hold: &Hold) -> Vec<Trouble> {
         let mut troubles = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
         troubles.extend(self.fleet.outlook().iter().flat_map(outlook::troubles));
-        let Some(parts) = self.parts.as_ref().and_then(Weak::upgrade) else { return troubles };
+        let Some(parts) = self.parts() else { return troubles };
         troubles.extend(parts.troubles());
         let now = Clock::system().monotonic_coarse_ms();
         let mut since = locked(&self.since);

@@ -51,19 +51,23 @@ pub(crate) fn troubles(outlook: &Outlook) -> Vec<Trouble> {
         // Without fractions of a second, the text changes less often.
         let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
         let what = format!("no planner has looked at the fleet for {quiet}");
-        add("planner_stopped", what, "run `loghold fleet run` somewhere");
+        add(
+            "planner_stopped",
+            what,
+            "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
+        );
     } else if survey.is_frozen {
-        let what = format!("{} workers are silent, so that nothing is decided", survey.workers_silent);
-        let advice = "start them again, or give up with `loghold fleet drain` those that will not come back";
+        let what = format!("no chunk is moved, because {} workers are silent", survey.workers_silent);
+        let advice = "Start them again. Give up those that will not come back with `loghold fleet drain`.";
         add("planner_frozen", what, advice);
     }
     if survey.workers_lost > 0 {
         let what = format!("workers of the fleet are lost: {}", survey.workers_lost);
-        add("workers_lost", what, "start them again, or forget them with `loghold fleet drain`");
+        add("workers_lost", what, "Start them again, or give them up with `loghold fleet drain`.");
     }
     if survey.copies_overdue > 0 {
         let what = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
-        add("copies_missing", what, "`loghold fleet status` shows the workers that lack them, and why");
+        add("copies_missing", what, "`loghold fleet status` shows which workers lack them, and why.");
     }
     troubles
 }

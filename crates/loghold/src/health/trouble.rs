@@ -7,7 +7,6 @@ use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use quantity::counted;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{Concern, Condition};
 
 /// The severity of what cannot wait, as in the alerts.
 const PAGE: &str = "page";
@@ -54,87 +53,39 @@ pub(crate) const CODES: [(&str, &str); 33] = [
 /// A problem that needs attention.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Trouble {
-    /// A word for programs. `docs/repairing.md` has a line for each.
+    /// A word for programs. `docs/reference/conditions.md` has a line for each.
     pub(crate) code: Cow<'static, str>,
     /// `page` if it cannot wait, otherwise `ticket`.
     pub(crate) severity: Cow<'static, str>,
+    /// Says what is wrong. It begins in lower case, and has no full stop.
     pub(crate) what: String,
-    pub(crate) advice: Cow<'static, str>,
+    /// Sentences with the next step. Commands stand between backticks.
+    pub(crate) advice: String,
+    /// The named stream that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stream: Option<String>,
     /// How long the daemon has known about it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) for_ms: Option<u64>,
 }
 
 impl Trouble {
-    pub(crate) fn new(code: &'static str, what: String, advice: &'static str) -> Trouble {
+    pub(crate) fn new(code: &'static str, what: String, advice: &str) -> Trouble {
         let severity = CODES.iter().find(|(known, _)| *known == code).map_or(PAGE, |(_, severity)| severity);
-        Trouble { code: code.into(), severity: severity.into(), what, advice: advice.into(), for_ms: None }
-    }
-}
-
-impl From<Condition> for Trouble {
-    fn from(Condition { concern, what }: Condition) -> Trouble {
-        let (code, advice) = match concern {
-            Concern::LogAway => ("log_away", "mount its disk, or put the log back; it is offered again then"),
-            Concern::LogFailed => {
-                ("log_failed", "mend the cause; after a fault of the disk, start the program again")
-            }
-            Concern::LogFull => ("log_full", "make room, or trim the log; appends are taken again then"),
-            Concern::LogNotTrimmed => {
-                ("log_not_trimmed", "end the other process that writes it, or repair the cause")
-            }
-            Concern::SealerFailing => (
-                "job_failing",
-                "mend the cause, and it goes on; `late = \"reject\"` in the plan sets late records aside",
-            ),
-            Concern::SealerStuck => {
-                ("sealer_stuck", "look at the store; the records are safe in the log meanwhile")
-            }
-            Concern::SealingHalted => (
-                "sealing_halted",
-                "roll the log back, or set late records aside with `late = \"reject\"` in the plan",
-            ),
-            Concern::RecordsUnsealed => {
-                ("records_unsealed", "run `loghold seal --follow`, or add `[[seal]]` to the settings")
-            }
-            Concern::RecordsRejected => (
-                "records_rejected",
-                "the table `_rejected` has them with their reasons; mend the plan or the producer",
-            ),
-            Concern::TableFailing => (
-                "table_failing",
-                "`loghold seal --why` and `loghold store check` say more; if objects of the store are lost, see `loghold stream accept-loss`",
-            ),
-            Concern::FilesMissing => (
-                "files_missing",
-                "put them back from a backup, or give them up with `loghold stream accept-loss NAME` or `loghold store accept-loss URL`; `loghold store check` names all of them",
-            ),
-            Concern::UpkeepFailing => (
-                "upkeep_failing",
-                "mend the cause, and upkeep continues by itself; if a file is missing or damaged, see `loghold stream accept-loss`",
-            ),
-            Concern::ExpiryLate => (
-                "expiry_late",
-                "if the clock is right, run `loghold store accept-clock URL`; `loghold stream show` has the URL",
-            ),
-            Concern::NamespaceLost => (
-                "namespace_lost",
-                "send the producers to the other daemon; `loghold tail` still gets the unsealed records out of the logs here",
-            ),
-            Concern::RelayStuck => {
-                ("relay_stuck", "keep `loghold log relay` running, and look at its servers")
-            }
-            Concern::ConsumerStuck => {
-                ("consumer_stuck", "start it again, or remove it with `loghold log consumers rm`")
-            }
-        };
-        Trouble::new(code, what, advice)
+        Trouble {
+            code: code.into(),
+            severity: severity.into(),
+            what,
+            advice: advice.into(),
+            stream: None,
+            for_ms: None,
+        }
     }
 }
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.advice)
+        write!(f, "{}. {}", self.what, self.advice)
     }
 }
 
@@ -146,29 +97,33 @@ pub(crate) fn troubles(totals: &Totals, dirs: &[DataDirStatus], sources: &[Sourc
         let shown = dir.path.display();
         if dir.until_restart {
             let what = format!("downloads into {shown} wait: {reason}");
-            add("disk_failed", what, "start the program again, and look at the disk");
+            add("disk_failed", what, "Restart the program. If this happens again, replace the disk.");
         } else {
             // The report on the disk has the numbers.
             let what = format!("the disk of {shown} is full for downloads");
-            add("disk_full", what, "make room, and they continue");
+            add("disk_full", what, "Make room on it. The downloads continue by themselves.");
         }
     }
     if totals.failed > 0 {
         let what = format!("{} could not be fetched", counted(totals.failed, "chunk"));
-        add("fetch_failed", what, "they are tried again; `loghold chunk ls --state failed` has the reasons");
+        add("fetch_failed", what, "Each is tried again. `loghold chunk ls --state failed` has the reasons.");
     }
     if totals.away > 0 {
         let what = format!("{} cannot be found or read on the disk", counted(totals.away, "chunk"));
-        add("chunks_away", what, "mount the disk, or move the files back; `loghold chunk rm` forgets them");
+        add(
+            "chunks_away",
+            what,
+            "Mount the disk, or move the files back. If they are gone for good, `loghold chunk rm` forgets them.",
+        );
     }
     if totals.unhealed > 0 {
         let what = format!("{} damaged, and not whole again yet", counted(totals.unhealed, "chunk"));
-        add("chunks_damaged", what, "`loghold chunk verify` says why; look at the disk");
+        add("chunks_damaged", what, "`loghold chunk verify` says why. Check the disk too.");
     }
     for source in sources.iter().filter(|source| source.closed_for.is_some()) {
         let why = source.last_error.as_deref().unwrap_or("it fails");
         let what = format!("{} is paused for a while: {why}", source.source);
-        add("source_failing", what, "look at the source, or name another with --mirror");
+        add("source_failing", what, "Check the source, or name another one with `--mirror`.");
     }
     troubles
 }

@@ -40,5 +40,9 @@ pub(super) fn trouble(ends: Option<SystemTime>) -> Option<Trouble> {
         Ok(_) => return None,
         Err(_) => ("certificate_ended", "the certificate of this server has ended".to_owned()),
     };
-    Some(Trouble::new(code, what, "renew it, and reload the service"))
+    Some(Trouble::new(
+        code,
+        what,
+        "Renew it, and reload the service. Clients cannot connect once it has ended.",
+    ))
 }

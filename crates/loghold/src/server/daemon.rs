@@ -13,6 +13,7 @@ use crate::health::trouble::Trouble;
 use crate::health::{Health, Parts};
 use crate::notes::Notes;
 use crate::operation::Work;
+use crate::secrets::without_secrets;
 use crate::server::access::Credentials;
 use crate::server::certificate;
 use crate::server::chosen::Chosen;
@@ -21,6 +22,7 @@ use crate::server::plans::Logs;
 use crate::server::s3::Engines;
 use crate::server::worker::Worker;
 use crate::stop_signal::Until;
+use crate::table_report::{PlannedTable, StreamRow, StreamsReport};
 
 /// How often followers and failed datasets are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -51,6 +53,12 @@ pub(super) struct Now {
     pub(super) worker: Arc<Worker>,
     pub(super) engines: Engines,
     pub(super) logs: Logs,
+}
+
+impl Now {
+    pub(super) fn engines_url(&self) -> Option<String> {
+        self.engines.address.map(|address| format!("{}://{address}", self.chosen.scheme()))
+    }
 }
 
 impl Daemon {
@@ -114,6 +122,20 @@ impl Daemon {
         }
     }
 
+    /// Returns the figures of the named streams. It may wait for the disk.
+    pub(super) fn report_on(&self, all: &NamedStreams) -> StreamsReport {
+        let (now, site) = (self.now(), all.site());
+        StreamsReport {
+            namespace: site.namespace.clone(),
+            store: without_secrets(site.store.url()),
+            dir: std::path::absolute(&site.dir).unwrap_or_else(|_| site.dir.clone()).display().to_string(),
+            free_bytes: all.free_bytes(),
+            engines: now.engines_url(),
+            needs_key: now.chosen.arguments.keys.is_some(),
+            streams: all.all().iter().map(|named| StreamRow::of(named, &site.namespace)).collect(),
+        }
+    }
+
     /// Returns what an operation on the hold needs.
     pub(super) fn work(&self, notes: Notes, until: Until) -> Work {
         let now = self.now();
@@ -132,8 +154,16 @@ impl Parts for Daemon {
         troubles.extend(self.jobs().iter().filter_map(|job| job.trouble()));
         troubles.extend(locked(&self.refused).as_ref().map(|why| {
             let what = format!("the daemon runs with its earlier settings: {why}");
-            Trouble::new("settings_refused", what, "mend the file, and reload the service")
+            Trouble::new("settings_refused", what, "Correct the file, and reload the service.")
         }));
         troubles
+    }
+
+    fn streams(&self) -> Option<StreamsReport> {
+        self.named.as_ref().map(|all| self.report_on(all))
+    }
+
+    fn tables(&self) -> Vec<PlannedTable> {
+        self.streams.all().iter().flat_map(|(_, stream)| PlannedTable::all_of(stream)).collect()
     }
 }

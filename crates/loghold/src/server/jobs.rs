@@ -45,6 +45,8 @@ const STILL_MAX: Duration = Duration::from_secs(30);
 /// A command that runs inside `serve`. Its fields are stable.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct JobReport {
+    /// What a sentence calls it, such as "the sealer of weather".
+    pub(super) name: String,
     pub(super) command: String,
     /// The exit code of the last run, while the command waits to be started again.
     pub(super) failed_with: Option<u8>,
@@ -124,7 +126,7 @@ impl JobState {
 
     pub(super) fn report(&self) -> JobReport {
         let failed_with = locked(&self.failure).as_ref().map(|failure| failure.exit as u8);
-        JobReport { command: shown_without_secrets(&self.shown), failed_with }
+        JobReport { name: self.name(), command: shown_without_secrets(&self.shown), failed_with }
     }
 
     fn name(&self) -> String {
@@ -163,8 +165,13 @@ impl JobState {
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
         if let Some(failure) = &*locked(&self.failure) {
-            let what = format!("{} has failed: {}", self.name(), failure.message);
-            return Some(Trouble::new("job_failing", what, "mend the cause, and it goes on"));
+            let what =
+                format!("no new chunks arrive, because {} has failed: {}", self.name(), failure.message);
+            return Some(Trouble::new(
+                "job_failing",
+                what,
+                "Remove the cause. The daemon tries again by itself.",
+            ));
         }
         let Duty::Follow(_) = self.duty else { return None };
         let silent_for = self.lag().map_or_else(|| self.unreported_for(), |(_, lag)| lag.answered_ago);
@@ -179,8 +186,8 @@ impl JobState {
         };
         Some(Trouble::new(
             "follower_stuck",
-            format!("{} does not get on: {why}", self.name()),
-            "look at the store; the chunks here grow old meanwhile",
+            format!("{} gets no new chunks: {why}", self.name()),
+            "Check the store and the network. Until then, queries on this machine lack the newest records.",
         ))
     }
 

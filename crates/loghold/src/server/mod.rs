@@ -63,7 +63,7 @@ struct Served {
 
 /// Runs `loghold serve` until it is stopped.
 pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
-    if arguments.json_log {
+    if arguments.json_messages || arguments.json_log {
         say_json();
     }
     let runtime = server_runtime()?;

@@ -27,7 +27,7 @@ use crate::args::{WaitArguments, WhyArguments};
 use crate::commands::chunk::get::Getting;
 use crate::commands::debug::Gathering;
 use crate::commands::fleet::follow::Assigning;
-use crate::commands::status::Looking;
+use crate::commands::status::seen::Looking;
 use crate::commands::with::Taking;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;

@@ -92,7 +92,11 @@ impl Worker {
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         let trouble = |AwayDir { dir, mount }: &AwayDir| {
             let what = format!("the disk of {} is not mounted at {}", dir.display(), mount.display());
-            Trouble::new("disk_away", what, "mount it; until then nothing is fetched by itself")
+            Trouble::new(
+                "disk_away",
+                what,
+                "Mount it. Until then its chunks cannot be read, and no chunk is downloaded.",
+            )
         };
         self.away.iter().map(trouble).collect()
     }

@@ -306,7 +306,7 @@ impl Catalog {
         });
         let failing = state.opened.iter().filter_map(|(name, (_, namespace))| match &namespace.contents {
             Contents::Sealed(sealed) => {
-                Some(format!("the tables of {name} cannot be read: {}", sealed.failure()?))
+                Some(format!("the rows of {name} cannot be queried: {}", sealed.failure()?))
             }
             Contents::Live(_) => None,
         });

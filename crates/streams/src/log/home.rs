@@ -16,7 +16,12 @@ pub enum Home {
     Dir(PathBuf),
     /// In a directory that only this process writes. The log is opened for writing at once, because only a writer can
     /// give up its file handles.
-    Own(PathBuf),
+    Own {
+        /// The directory.
+        dir: PathBuf,
+        /// The name of the stream.
+        stream: String,
+    },
     /// At the root of a simulated disk. The log has no threads of its own there.
     Simulated(Disk),
 }
@@ -24,7 +29,7 @@ pub enum Home {
 impl Home {
     pub(crate) fn reader(&self) -> Result<Reader, Error> {
         match self {
-            Home::Dir(dir) | Home::Own(dir) => Reader::open(dir),
+            Home::Dir(dir) | Home::Own { dir, .. } => Reader::open(dir),
             Home::Simulated(disk) => Reader::open_on(disk),
         }
     }
@@ -39,15 +44,25 @@ impl Home {
         match self {
             Home::Dir(dir) => Log::open(dir, options),
             // A file that is used again keeps old records in its unwritten part, where no erasure would find them.
-            Home::Own(dir) => Log::open(dir, options).and_then(|log| log.never_reuse_files().map(|()| log)),
+            Home::Own { dir, .. } => {
+                Log::open(dir, options).and_then(|log| log.never_reuse_files().map(|()| log))
+            }
             Home::Simulated(disk) => Log::open_on(disk, clock, Options { threads: Threads::None, ..options }),
+        }
+    }
+
+    /// Returns what a sentence calls the log.
+    pub fn called(&self) -> String {
+        match self {
+            Home::Own { stream, .. } => format!("the log of the stream {stream}"),
+            Home::Dir(_) | Home::Simulated(_) => format!("the log {self}"),
         }
     }
 
     /// Returns the free bytes on the log's disk.
     pub fn free_bytes(&self) -> Option<u64> {
         let space = match self {
-            Home::Dir(dir) | Home::Own(dir) => Disk::open_existing(dir).ok()?.space(),
+            Home::Dir(dir) | Home::Own { dir, .. } => Disk::open_existing(dir).ok()?.space(),
             Home::Simulated(disk) => disk.space(),
         };
         Some(space.ok()?.free)
@@ -57,7 +72,7 @@ impl Home {
 impl fmt::Display for Home {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Home::Dir(dir) | Home::Own(dir) => dir.display().fmt(f),
+            Home::Dir(dir) | Home::Own { dir, .. } => dir.display().fmt(f),
             Home::Simulated(disk) => disk.root().display().fmt(f),
         }
     }

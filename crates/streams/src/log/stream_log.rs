@@ -87,7 +87,7 @@ impl StreamLog {
             return Ok(newer);
         }
         // A log that cannot be written can still be read, and an append says why.
-        let writer = matches!(self.home, Home::Own(_)).then(|| self.open_writer().ok()).flatten();
+        let writer = matches!(self.home, Home::Own { .. }).then(|| self.open_writer().ok()).flatten();
         let reader = if let Some(log) = &writer {
             let _keeps_its_handles = log.rest();
             log.reader().clone()

@@ -24,14 +24,14 @@ const NAMED_MAX: usize = 5;
 
 /// Returns the conditions of a log, and notes the positions of its consumers. May wait for the disk.
 pub(crate) fn look(log: &StreamLog, keep: &[Keep], progress: &Mutex<Progress>) -> Vec<Condition> {
-    let (home, now) = (&log.home, log.clock.monotonic());
-    let failed = |error| Concern::LogFailed.because(format!("the log {home} takes no records: {error}"));
+    let (home, now) = (log.home.called(), log.clock.monotonic());
+    let failed = |error| Concern::LogFailed.because(format!("{home} takes no records: {error}"));
     let looked = log.opened().and_then(|opened| Ok((opened.reader.consumers()?, opened)));
     let (consumers, opened) = match looked {
         Ok(looked) => looked,
         Err(error @ Error::Poisoned(_)) => return vec![failed(error)],
         Err(error) => {
-            return vec![Concern::LogAway.because(format!("the log {home} cannot be read: {error}"))];
+            return vec![Concern::LogAway.because(format!("{home} cannot be read: {error}"))];
         }
     };
     let still: Vec<(ConsumerStatus, Duration)> = {
@@ -49,10 +49,8 @@ pub(crate) fn look(log: &StreamLog, keep: &[Keep], progress: &Mutex<Progress>) -
                 consumers.iter().filter(|consumer| consumer.lag > 0).max_by_key(|consumer| consumer.lag);
             let held = slowest
                 .map(|one| format!(", and the consumer {} keeps {}", one.name, counted(one.lag, "record")));
-            let what = format!(
-                "there is no room for records on the disk of the log {home}{}",
-                held.unwrap_or_default()
-            );
+            let what =
+                format!("there is no room for records on the disk of {home}{}", held.unwrap_or_default());
             conditions.insert(0, Concern::LogFull.because(what));
         }
         Some(error) => conditions.insert(0, failed(error)),
@@ -94,10 +92,10 @@ fn stuck(
         .filter(|first| *first > opened.reader.first_id());
     let holds_back = |consumer: &ConsumerStatus| Some(TransId::after(consumer.position)) < wanted;
     others.retain(|(consumer, time)| *time >= CONSUMER_PATIENCE || holds_back(consumer));
-    let home = &log.home;
+    let home = log.home.called();
     let relays = relays.iter().map(|(relay, _)| {
         let what = format!(
-            "the relay {} of the log {home} confirms no records, so they are on this machine alone",
+            "the relay {} of {home} confirms no records, so they are on this machine alone",
             relay.name
         );
         Concern::RelayStuck.because(what)
@@ -105,7 +103,7 @@ fn stuck(
     let others = others.iter().take(NAMED_MAX).map(|(consumer, _)| {
         let effect = if holds_back(consumer) { ", so the log keeps more than it should" } else { "" };
         Concern::ConsumerStuck
-            .because(format!("the consumer {} of the log {home} does not move on{effect}", consumer.name))
+            .because(format!("the consumer {} of {home} has stopped reading{effect}", consumer.name))
     });
     relays.chain(others).collect()
 }

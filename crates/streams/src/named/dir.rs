@@ -1,4 +1,4 @@
-//! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/streams.md` has its layout.
+//! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/shape.md` has its layout.
 
 use std::collections::BTreeMap;
 use std::io;

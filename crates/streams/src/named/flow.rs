@@ -3,29 +3,30 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The rate is that of this many seconds.
-const SECONDS: u64 = 60;
+/// A window has this many steps: the seconds of a minute, or the minutes of an hour.
+const STEPS: u64 = 60;
 
 #[derive(Debug, Default)]
 pub(crate) struct Flow {
-    /// The seconds that had appends, each with its number of records.
-    recent: VecDeque<(u64, u64)>,
+    seconds: Window,
+    minutes: Window,
     /// All that this process has appended.
-    records: u64,
+    pub(crate) records: u64,
     bytes: u64,
     /// About how many bytes are not sealed.
     pub(crate) unsealed_bytes: u64,
 }
 
+/// The last steps of time that had appends, each with its number of records.
+#[derive(Debug, Default)]
+struct Window(VecDeque<(u64, u64)>);
+
 impl Flow {
     pub(crate) fn add(&mut self, records: u64, bytes: u64, now: Duration) {
         (self.records, self.bytes) = (self.records + records, self.bytes + bytes);
         self.unsealed_bytes += bytes;
-        match self.recent.back_mut() {
-            Some((second, count)) if *second >= now.as_secs() => *count += records,
-            _ => self.recent.push_back((now.as_secs(), records)),
-        }
-        while self.recent.pop_front_if(|(second, _)| *second + SECONDS <= now.as_secs()).is_some() {}
+        self.seconds.add(records, now.as_secs());
+        self.minutes.add(records, now.as_secs() / STEPS);
     }
 
     /// Takes the number of unsealed records, and assumes that they are as long as those appended here.
@@ -36,8 +37,29 @@ impl Flow {
     /// Returns the records a second in the last minute.
     #[expect(clippy::cast_precision_loss, reason = "it is shown to people")]
     pub(crate) fn rate(&self, now: Duration) -> f64 {
-        let recent = self.recent.iter().filter(|(second, _)| second + SECONDS > now.as_secs());
-        recent.map(|(_, records)| records).sum::<u64>() as f64 / SECONDS as f64
+        self.seconds.counts(now.as_secs()).iter().sum::<u64>() as f64 / STEPS as f64
+    }
+
+    /// Returns the records of each minute of the last hour. The last minute is the one that is running.
+    pub(crate) fn last_hour(&self, now: Duration) -> Vec<u64> {
+        self.minutes.counts(now.as_secs() / STEPS)
+    }
+}
+
+impl Window {
+    fn add(&mut self, records: u64, now: u64) {
+        match self.0.back_mut() {
+            Some((step, count)) if *step >= now => *count += records,
+            _ => self.0.push_back((now, records)),
+        }
+        while self.0.pop_front_if(|(step, _)| *step + STEPS <= now).is_some() {}
+    }
+
+    /// Returns the count of each step, with the oldest first.
+    fn counts(&self, now: u64) -> Vec<u64> {
+        let mut known = self.0.iter().skip_while(|(step, _)| step + STEPS <= now).peekable();
+        let count = |ago| known.next_if(|(step, _)| step + ago <= now).map_or(0, |(_, count)| *count);
+        (0..STEPS).rev().map(count).collect()
     }
 }
 
@@ -53,5 +75,16 @@ mod tests {
         assert_eq!([30, 60, 90].map(|now| flow.rate(at(now)).to_string()), ["3", "2", "0"]);
         flow.note_unsealed(5);
         assert_eq!(flow.unsealed_bytes, 50);
+    }
+
+    #[test]
+    fn a_minute_moves_through_the_last_hour_and_then_leaves_it() {
+        let (mut flow, at) = (Flow::default(), Duration::from_mins);
+        for (records, minute) in [(1, 0), (2, 0), (5, 2)] {
+            flow.add(records, 0, at(minute));
+        }
+        assert_eq!(flow.last_hour(at(2)), [vec![0; 57], vec![3, 0, 5]].concat());
+        assert_eq!(flow.last_hour(at(60)), [vec![0, 5], vec![0; 58]].concat());
+        assert_eq!(flow.last_hour(at(62)), [0; 60]);
     }
 }

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
 
 use host::locked;
 use sealer::Error::{Damaged, Halted};
-use sealer::{Continuation, Dataset, Halt, Loss, Manifest, Pin, Store, Upkeep, accept_loss, continue_store};
+use sealer::{
+    Continuation, Dataset, Halt, Loss, Manifest, NewestRows, Pin, Store, Upkeep, accept_loss, continue_store,
+};
 use tokio::sync::Notify;
 
 use crate::change::Change;
@@ -44,24 +45,6 @@ pub struct NamedStream {
     pub(crate) sealed: Notify,
     /// Each step of its tasks holds this, so that none is still running when it is true.
     is_ended: RwLock<bool>,
-}
-
-/// The figures of a stream.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Figures {
-    /// How many rows its table has. `None` while the store was not read.
-    pub rows: Option<u64>,
-    /// The records a second in the last minute.
-    pub rate: f64,
-    /// How many records are not sealed.
-    pub unsealed: u64,
-    /// How long the first of them has waited.
-    pub waits: Option<Duration>,
-    /// The size of its chunks.
-    pub bytes: u64,
-    /// How many chunks it has.
-    pub chunks: usize,
 }
 
 impl NamedStream {
@@ -114,26 +97,6 @@ impl NamedStream {
         &self.stream
     }
 
-    /// Returns its figures. May wait for the disk, but not for the store.
-    pub fn figures(&self) -> Figures {
-        let backlog = self.stream.backlogs().pop();
-        let known = self.output.outlook().zip(self.stream.reader().ok()).map(|(outlook, log)| {
-            let chunks = outlook.dataset.chunks().iter();
-            let sealed: u64 = chunks.flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum();
-            let beyond =
-                outlook.first_unsealed.map_or(0, |first| log.next_id().get().saturating_sub(first.get()));
-            (sealed + beyond, outlook.dataset.sealed_bytes(), outlook.dataset.chunks().len())
-        });
-        Figures {
-            rows: known.map(|(rows, ..)| rows),
-            rate: locked(&self.flow).rate(self.stream.log().clock.monotonic()),
-            unsealed: backlog.as_ref().map_or(0, |backlog| backlog.records),
-            waits: backlog.filter(|backlog| backlog.records > 0).map(|backlog| backlog.waits),
-            bytes: known.map_or(0, |(_, bytes, _)| bytes),
-            chunks: known.map_or(0, |(.., chunks)| chunks),
-        }
-    }
-
     /// Returns its table with every record that was acknowledged before this call.
     ///
     /// # Errors
@@ -141,6 +104,15 @@ impl NamedStream {
     pub async fn snapshot(&self) -> Result<Dataset, Error> {
         let output = Arc::clone(&self.output);
         self.output.unless_silent(blocking(move || Ok(output.snapshot()?))).await
+    }
+
+    /// Returns the last rows of its table.
+    ///
+    /// # Errors
+    /// Those of [`NamedStream::snapshot`] and of [`Dataset::newest_rows`].
+    pub async fn newest_rows(&self, count: usize) -> Result<NewestRows, Error> {
+        let (table, store) = (self.snapshot().await?, self.store.clone());
+        blocking(move || Ok(table.newest_rows(&store, count)?)).await
     }
 
     /// Lets its log continue its table, if the daemon before has sealed a last chunk during the take-over.

@@ -5,6 +5,7 @@ mod claim;
 mod copies;
 mod dir;
 mod erasure;
+mod figures;
 mod flow;
 mod member;
 mod name;
@@ -38,11 +39,13 @@ pub use crate::named::copies::TableCopies;
 pub use crate::named::dir::{Claimed, Identity};
 use crate::named::dir::{Description, StreamsDir};
 pub use crate::named::erasure::{ERASED_MAX, Erasing};
-pub use crate::named::member::{Figures, NamedStream};
+pub use crate::named::figures::Figures;
+pub use crate::named::member::NamedStream;
 use crate::named::name::expect_stream_name;
 pub use crate::named::name::{parse_namespace, table_of};
 use crate::named::plan::CHUNK_BYTES;
 pub(crate) use crate::named::plan::RECORDS;
+pub use crate::named::plan::SEALER;
 pub use crate::named::rules::{Expire, Rules};
 pub use crate::named::start::Site;
 use crate::named::tending::{Turns, tend};
@@ -96,6 +99,8 @@ struct State {
     awake: VecDeque<Weak<NamedStream>>,
     /// Why the directory cannot be used.
     away: Option<String>,
+    /// The room on its disk at the last look.
+    free_bytes: Option<u64>,
 }
 
 impl NamedStreams {
@@ -108,8 +113,9 @@ impl NamedStreams {
     pub fn open(site: Site, rules: Rules, streams: &Streams) -> Result<NamedStreams, Error> {
         let (dir, tenure) = site.enter(streams.runtime())?;
         let (found, removed) = (dir.streams()?, dir.removals()?.into_iter().collect());
-        let (members, unreadable, awake) = Default::default();
-        let state = Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, away: None });
+        let (members, unreadable, awake, away, free_bytes) = Default::default();
+        let state =
+            Mutex::new(State { rules, members, making: 0, removed, unreadable, awake, away, free_bytes });
         let (turns, (changing, hasher)) = (Arc::new(Turns::new(&site, &dir)), Default::default());
         let (started, is_started) = tokio::sync::oneshot::channel();
         let watching = Task::start(streams.runtime(), async move {
@@ -141,8 +147,8 @@ impl NamedStreams {
 
     fn start(&self, table: String, description: Description) -> Arc<NamedStream> {
         let Shared { site, dir, tenure, streams, turns, state, .. } = &*self.0;
-        let places =
-            (Home::Own(dir.log_of(&table)), site.store_of(&site.namespace, &table), Arc::clone(tenure));
+        let home = Home::Own { dir: dir.log_of(&table), stream: description.name.clone() };
+        let places = (home, site.store_of(&site.namespace, &table), Arc::clone(tenure));
         let mut state = locked(state);
         let named = Arc::new(NamedStream::new((table.clone(), description), places, &state.rules, streams));
         let task = Task::start(streams.runtime(), tend(Arc::clone(&named), Arc::clone(turns)));
@@ -153,6 +159,11 @@ impl NamedStreams {
     /// Returns where the streams and their tables are.
     pub fn site(&self) -> &Site {
         &self.0.site
+    }
+
+    /// Returns the free bytes on the disk of the logs, as they were a moment ago.
+    pub fn free_bytes(&self) -> Option<u64> {
+        locked(&self.0.state).free_bytes
     }
 
     /// Takes other rules.
@@ -403,8 +414,13 @@ impl NamedStreams {
     }
 
     fn look_at_room(&self) {
-        self.0.dir.space().into_iter().for_each(|space| self.0.turns.room.note(space));
-        locked(&self.0.state).away = self.0.dir.expect_in_place().err().map(|error| error.to_string());
+        let (space, away) =
+            (self.0.dir.space(), self.0.dir.expect_in_place().err().map(|error| error.to_string()));
+        if let Some(space) = space {
+            self.0.turns.room.note(space);
+        }
+        let mut state = locked(&self.0.state);
+        (state.away, state.free_bytes) = (away, space.map(|space| space.free));
     }
 
     /// Returns what needs care. It waits for nothing.
@@ -414,7 +430,7 @@ impl NamedStreams {
         }
         let state = locked(&self.0.state);
         if let Some(why) = &state.away {
-            return vec![Concern::LogAway.because(why.clone())];
+            return vec![Concern::LogAway.because(format!("no stream takes records: {why}"))];
         }
         let unreadable = state.unreadable.iter();
         let mut conditions: Vec<_> = unreadable
@@ -423,19 +439,31 @@ impl NamedStreams {
             })
             .collect();
         drop(state);
-        conditions.extend(self.0.turns.room.is_full().then(|| Concern::LogFull.because(self.lacks_room())));
+        conditions.extend(
+            self.0
+                .turns
+                .room
+                .is_full()
+                .then(|| Concern::LogFull.because(format!("no stream takes records: {}", self.lacks_room()))),
+        );
         for named in self.all() {
-            conditions.extend(named.erasure_failure().map(|why| {
+            let erasure = named.erasure_failure().map(|why| {
                 Concern::UpkeepFailing.because(format!("records of {} cannot be erased: {why}", named.name()))
-            }));
+            });
             let has_other_history = named.output.has_other_history();
-            conditions.extend(named.stream().health().into_iter().map(|Condition { concern, what }| {
-                match concern {
-                    // A log that is away would take the whole daemon out of service, and the others are here.
-                    Concern::LogAway => Concern::TableFailing.because(what + TAKE_OVER),
-                    _ if has_other_history => concern.because(what + TAKE_OVER),
-                    _ => concern.because(what),
+            conditions.extend(erasure.into_iter().chain(named.stream().health()).map(|mut condition| {
+                condition.stream = Some(named.name().to_owned());
+                condition.needs_take_over = match condition.concern {
+                    Concern::LogAway => true,
+                    concern => {
+                        has_other_history && matches!(concern, Concern::SealerFailing | Concern::TableFailing)
+                    }
+                };
+                // A log that is away would take the whole daemon out of service, and the others are here.
+                if condition.concern == Concern::LogAway {
+                    condition.concern = Concern::TableFailing;
                 }
+                condition
             }));
         }
         conditions

@@ -14,6 +14,9 @@ use crate::output::{Event, PlanSource};
 /// What the table of a stream is called within its store.
 pub(crate) const RECORDS: &str = "records";
 
+/// The name of the consumer that seals a stream.
+pub const SEALER: &str = "sealer";
+
 /// Records of so many bytes are sealed, however young they are.
 pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
 
@@ -41,7 +44,7 @@ pub(crate) fn plan_of(Description { name, pins }: &Description, store: &Store, s
         parent: None,
         layout: Layout::Loghold,
         retain: Retain::All,
-        consumer: "sealer".to_owned(),
+        consumer: SEALER.to_owned(),
         tables: vec![Table { type_no: None, filter: Filter::default(), file, columns }],
     }
 }

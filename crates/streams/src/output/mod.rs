@@ -247,6 +247,16 @@ impl Output {
         Ok(names.into_iter().collect())
     }
 
+    /// Returns its tables with their rows, as far as the last look has read them. It does not ask the store.
+    pub fn rows(&self) -> Vec<(String, Option<u64>)> {
+        let known = self.outlook().map(|outlook| outlook.dataset);
+        let with_rows = |name: String| {
+            let rows = known.as_ref().map(|dataset| dataset.rows(&name));
+            (name, rows)
+        };
+        self.table_names().unwrap_or_default().into_iter().map(with_rows).collect()
+    }
+
     /// Reads what is new in the store if there is a reason to, prepares the head, and notes what needs care.
     pub fn look(&self) {
         let looked = self.tables().and_then(|(tables, log)| self.look_at(&tables, &log));

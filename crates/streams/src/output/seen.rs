@@ -115,7 +115,7 @@ impl Seen {
             |why: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *why);
         if let Some(why) = failure.filter(|why| !is_told(why) || self.refreshed_at.is_some()) {
             conditions.push(
-                Concern::TableFailing.because(format!("the tables of {dataset} cannot be read: {why}")),
+                Concern::TableFailing.because(format!("the rows of {dataset} cannot be queried: {why}")),
             );
         }
         conditions.extend(file_check::condition(dataset, &self.missing));
@@ -151,9 +151,9 @@ impl Seen {
 
     fn of_sealer(&self, dataset: &str, sealing: Sealing, now: Duration) -> Option<Condition> {
         if let Some(error) = &self.sealer_failure {
-            return Some(
-                Concern::SealerFailing.because(format!("the sealer of {dataset} has failed: {error}")),
-            );
+            return Some(Concern::SealerFailing.because(format!(
+                "new records of {dataset} do not reach its store, because sealing has failed: {error}"
+            )));
         }
         if let Some(halt) = &self.halt {
             return Some(
@@ -170,14 +170,15 @@ impl Seen {
             return None;
         }
         Some(if sealing == Sealing::Elsewhere {
-            Concern::RecordsUnsealed
-                .because(format!("records of {dataset} pile up: a chunk is due, and no sealer makes it"))
+            Concern::RecordsUnsealed.because(format!(
+                "records of {dataset} pile up in the log, because no sealer writes them to its store"
+            ))
         } else {
             let why = self
                 .retrying
                 .as_ref()
-                .map_or_else(|| "its store is slow, or does not answer".to_owned(), Error::to_string);
-            Concern::SealerStuck.because(format!("the sealer of {dataset} does not get on: {why}"))
+                .map_or_else(|| "it is slow, or does not answer".to_owned(), Error::to_string);
+            Concern::SealerStuck.because(format!("new records of {dataset} do not reach its store: {why}"))
         })
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> 
         FleetCommand::Join(arguments) => join::run(arguments, settings),
         FleetCommand::Follow(arguments) => follow::run(arguments, settings),
         FleetCommand::Run(arguments) => planning::run(arguments, settings),
-        FleetCommand::Plan(arguments) => planning::plan(arguments, settings),
+        FleetCommand::Place(arguments) => planning::plan(arguments, settings),
         FleetCommand::Status(meeting) => report::status(meeting, settings),
         FleetCommand::Route(arguments) => report::route(arguments, settings),
         FleetCommand::Why(arguments) => report::why(arguments, settings),

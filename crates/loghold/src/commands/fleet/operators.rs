@@ -68,9 +68,9 @@ pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> Outcome<
         return wait_until_free(&board, name, &notes);
     }
     notes.say(if *undo {
-        "it takes chunks again with the next plan"
+        "it takes chunks again with the next placement"
     } else {
-        "its chunks go to others with the next plans; `--wait` says when it may be switched off"
+        "its chunks go to others with the next placements; `--wait` says when it may be switched off"
     });
     Ok(Exit::Done)
 }
@@ -79,7 +79,7 @@ pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> Outcome<
     let PauseArguments { meeting, name, undo } = arguments;
     want(&board_of(meeting, settings)?, Want::Paused, name, !undo)?;
     Notes::new(settings).say(if *undo {
-        "it takes chunks again with the next plan; if it is still off, others fetch what it has"
+        "it takes chunks again with the next placement; if it is still off, others fetch what it has"
     } else {
         "from the next look of a planner on it may be switched off, and nothing moves; `--undo` ends the maintenance"
     });

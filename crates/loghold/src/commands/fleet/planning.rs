@@ -1,4 +1,4 @@
-//! `loghold fleet run` and `loghold fleet plan`: decide which worker holds which chunks.
+//! `loghold fleet run` and `loghold fleet place`: decide which worker holds which chunks.
 
 use chunk_store::Store;
 use fleet::{Board, Patience, Plan, Planner, Round, State};

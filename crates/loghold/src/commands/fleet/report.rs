@@ -8,12 +8,11 @@ use chunk_store::ManifestChain;
 use data_manager::data_chunk::{dataset_id, parse_hex_id};
 use fleet::{Beat, Board, Outlook, Patience, Plan, Seat, Share, Sign, State, copies_missing};
 use host::Clock;
-use quantity::{show_bytes, show_duration};
+use quantity::{milliseconds, show_bytes, show_duration};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::args::fleet::{BlockArguments, Meeting};
-use crate::chunk_report::milliseconds;
 use crate::commands::fleet::board_of;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
@@ -204,7 +203,7 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> Outcome<Exit> {
     })?;
     let notes = Notes::new(settings);
     if fleet.plan == 0 {
-        notes.say("there is no plan yet: run `loghold fleet run` somewhere");
+        notes.say("there is no placement yet: run `loghold fleet run` somewhere");
     }
     if let Some(planner) = &fleet.planner {
         if planner.is_stopped {

@@ -3,10 +3,11 @@
 use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
 use data_manager::status::{ChunkState, ChunkStatus, DataDirStatus, SourceStatus, Totals};
+use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::chunk_report::{BlocksReport, ChunkReport, milliseconds, order};
+use crate::chunk_report::{BlocksReport, ChunkReport, order};
 use crate::health::Health;
 use crate::health::trouble::Trouble;
 use crate::path_report::PathReport;

@@ -1,4 +1,4 @@
-//! `loghold top`: shows the state of the hold again and again, until it is stopped.
+//! `loghold top`: shows the status again and again, until it is stopped.
 
 use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
@@ -8,10 +8,11 @@ use quantity::show_bytes;
 use tokio::time::timeout;
 
 use crate::args::OutputFormat;
-use crate::commands::status::{Looked, Looking, lines};
+use crate::args::stream::WatchedArguments;
+use crate::commands::status::seen::{Asked, Looking};
+use crate::commands::status::text::print_status;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_object;
 use crate::runtime::runtime;
 use crate::settings::Settings;
 use crate::stop_signal::StopSignal;
@@ -19,25 +20,35 @@ use crate::stop_signal::StopSignal;
 /// Clears the screen, and moves the cursor to its beginning.
 const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
 
-pub(crate) fn run(interval: Duration, settings: Settings) -> Outcome<Exit> {
+pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Settings) -> Outcome<Exit> {
     let context = Context::new(settings);
     let (runtime, clock) = (runtime()?, Clock::system());
     let mut stop = runtime.block_on(async { StopSignal::listen() })?;
     let is_screen = context.settings.format == OutputFormat::Table && stdout().is_terminal();
     let mut before: Option<(Duration, u64)> = None;
+    let asked = Asked::of(watched, &context)?;
     loop {
-        let Looked { status, fetched_bytes: fetched } =
-            context.access(Context::glance)?.ask(&Looking::Quickly)?;
-        let now = clock.monotonic();
-        if is_screen {
-            stdout().write_all(CLEAR).map_err(|error| Failure::io("printing", &error))?;
+        let (seen, now) = (asked.look(&context, &Looking::Quickly), clock.monotonic());
+        if is_screen && (seen.is_ok() || before.is_some()) {
+            stdout()
+                .write_all(CLEAR)
+                .and_then(|()| stdout().flush())
+                .map_err(|error| Failure::io("printing", &error))?;
         }
-        print_object(context.settings.format, &status, || {
-            let coming = before
-                .map(|(then, had)| ("coming", rate(fetched.saturating_sub(had), now.saturating_sub(then))));
-            lines(&status).into_iter().chain(coming).collect()
-        })?;
-        before = Some((now, fetched));
+        match (seen, before) {
+            (Ok(seen), _) => {
+                let fetched = seen.fetched_bytes;
+                let coming =
+                    before.map(|(then, had)| rate(fetched.saturating_sub(had), now.saturating_sub(then)));
+                print_status(context.settings.format, &seen, coming)?;
+                before = Some((now, fetched));
+            }
+            // The daemon may be restarting, and its old figures must not stay on the screen.
+            (Err(failure), Some(_)) if matches!(asked, Asked::Daemon { .. }) => {
+                context.notes.say(&failure.message);
+            }
+            (Err(failure), _) => return Err(failure),
+        }
         if let Ok(exit) = runtime.block_on(async { timeout(interval, stop.received()).await }) {
             return Ok(exit);
         }

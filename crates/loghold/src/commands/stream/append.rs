@@ -144,7 +144,7 @@ async fn mention_misfits(client: &Client, name: &str) {
         let answer = client.request(Method::GET, &[name], &[]).timeout(MISFITS_TIME_MAX).send().await.ok()?;
         serde_json::from_slice::<Stream>(&answer.bytes().await.ok()?).ok()
     };
-    if let Some(Stream { misfits: misfits @ 1.., .. }) = answer.await {
+    if let Some(misfits @ 1..) = answer.await.map(|stream| stream.row.misfits) {
         let values = counted(misfits, "value");
         client.notes.say(&format!("the table has {values} in no column: `loghold stream show` says why"));
     }

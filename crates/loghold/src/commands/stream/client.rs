@@ -38,11 +38,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const TOKENS_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
-pub(super) struct Client {
+pub(crate) struct Client {
     http: reqwest::Client,
-    pub(super) server: Url,
-    pub(super) notes: Notes,
-    pub(super) patience: Duration,
+    pub(crate) server: Url,
+    pub(crate) notes: Notes,
+    pub(crate) patience: Duration,
     has_answered: Cell<bool>,
     /// Whether a try of the last request may have had an effect that the daemon has not confirmed.
     pub(super) is_in_doubt: Cell<bool>,
@@ -57,7 +57,7 @@ enum Miss {
 }
 
 impl Client {
-    pub(super) fn new(arguments: &ServerArguments, settings: &Settings) -> Outcome<Client> {
+    pub(crate) fn new(arguments: &ServerArguments, settings: &Settings) -> Outcome<Client> {
         let failed =
             |error: &dyn Error| Failure::new(Exit::Error, format!("preparing requests: {}", cause(error)));
         let server = arguments.server.clone();
@@ -93,9 +93,19 @@ impl Client {
 
     /// Begins a request for a path below `/v1/streams`.
     pub(super) fn request(&self, method: Method, path: &[&str], query: &[(&str, &str)]) -> RequestBuilder {
+        self.request_in_api(method, &[&["streams"], path].concat(), query)
+    }
+
+    /// Begins a request for a path below `/v1`.
+    pub(crate) fn request_in_api(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &[(&str, &str)],
+    ) -> RequestBuilder {
         let mut url = self.server.clone();
         if let Ok(mut parts) = url.path_segments_mut() {
-            parts.pop_if_empty().extend(["v1", "streams"]).extend(path);
+            parts.pop_if_empty().push("v1").extend(path);
         }
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
@@ -109,7 +119,7 @@ impl Client {
     }
 
     /// Returns the JSON that answers a request. The request has to be harmless if it arrives twice.
-    pub(super) async fn ask<T: DeserializeOwned>(&self, request: impl Fn() -> RequestBuilder) -> Outcome<T> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, request: impl Fn() -> RequestBuilder) -> Outcome<T> {
         let whole = async || self.send(request()).await?.bytes().await.map_err(|error| self.miss(&error));
         serde_json::from_slice(&self.repeat(whole).await?).map_err(|error| self.foreign(&error.to_string()))
     }
@@ -135,6 +145,11 @@ impl Client {
             }
         };
         self.repeat(look).await
+    }
+
+    /// Returns whether anything has listened at the daemon's address so far.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.has_answered.get() || self.is_in_doubt.get()
     }
 
     /// Returns the failure for an answer that no daemon of this version would give.
@@ -203,7 +218,12 @@ impl Client {
             );
         }
         self.is_in_doubt.set(true);
-        Miss::Later(Failure::new(Exit::Error, format!("the connection to {server} broke: {cause}")), PAUSE)
+        let what = if error.is_timeout() {
+            format!("the daemon at {server} does not answer in time")
+        } else {
+            format!("the connection to {server} broke: {cause}")
+        };
+        Miss::Later(Failure::new(Exit::Error, what), PAUSE)
     }
 }
 

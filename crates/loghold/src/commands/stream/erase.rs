@@ -12,13 +12,14 @@ use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::client::{Client, PAUSE};
 use crate::commands::stream::record_numbers;
-use crate::commands::stream::report::{Erasing, Row, Whole};
+use crate::commands::stream::report::{Erasing, Whole};
 use crate::confirm::confirm_after_input;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::input::read_text;
 use crate::output::print_object;
 use crate::runtime::runtime;
 use crate::settings::Settings;
+use crate::table_report::StreamRow;
 
 /// Room for the most records, with some other columns.
 const INPUT_BYTES_MAX: usize = 256 << 20;
@@ -29,7 +30,7 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let records = records()?;
-    let Row { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+    let StreamRow { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
     confirm_after_input(&format!(
         "erase {} of the table {table} for good",
         counted(records.len(), "record")

@@ -2,29 +2,30 @@
 
 use std::time::Duration;
 
-use quantity::{show_bytes, show_duration};
+use quantity::{counted, show_bytes, show_duration};
 
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::commands::stream::report::{Listing, Row};
 use crate::exit::{Exit, Outcome};
 use crate::output::print_rows;
 use crate::runtime::runtime;
 use crate::settings::Settings;
+use crate::table_report::{StreamRow, StreamsReport};
 
-const HEADINGS: [&str; 7] = ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE"];
+pub(crate) const HEADINGS: [&str; 9] =
+    ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE", "MISFITS", "CONSUMERS"];
 
 pub(crate) fn run(server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
-    let Listing { streams, .. } = runtime()?.block_on(client.get(&[]))?;
+    let StreamsReport { streams, .. } = runtime()?.block_on(client.get(&[]))?;
     if streams.is_empty() {
         client.notes.say("there is no stream yet: `loghold append NAME FILE` makes one");
     }
-    print_rows(settings.format, &HEADINGS, &streams, |stream| cells(&stream.known).into())
+    print_rows(settings.format, &HEADINGS, &streams, |stream| cells(stream).into())
 }
 
 /// Returns the cells below [`HEADINGS`].
-pub(super) fn cells(row: &Row) -> [String; 7] {
+pub(crate) fn cells(row: &StreamRow) -> [String; 9] {
     let decimals = if row.rate > 0.0 && row.rate < 10.0 { 2 } else { 0 };
     [
         row.name.clone(),
@@ -34,5 +35,18 @@ pub(super) fn cells(row: &Row) -> [String; 7] {
         row.unsealed.to_string(),
         row.lag_ms.map_or_else(|| "none".to_owned(), |lag| show_duration(Duration::from_millis(lag))),
         show_bytes(row.bytes),
+        row.misfits.to_string(),
+        consumers(row),
     ]
+}
+
+fn consumers(row: &StreamRow) -> String {
+    let Some(slowest) = &row.slowest_consumer else { return "none".to_owned() };
+    let behind = format!("{} is {} behind", slowest.name, counted(slowest.lag, "record"));
+    match (row.consumer_count, slowest.lag) {
+        (1, 0) => format!("{} has read all", slowest.name),
+        (1, _) => behind,
+        (count, 0) => format!("{count} have read all"),
+        (count, _) => format!("{count}, of which {behind}"),
+    }
 }

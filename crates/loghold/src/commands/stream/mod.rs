@@ -2,12 +2,11 @@
 
 pub(crate) mod append;
 mod batches;
-mod client;
+pub(crate) mod client;
 mod erase;
 mod inputs;
 pub(crate) mod list;
 mod loss;
-pub(crate) mod nearby;
 mod pin;
 mod record_numbers;
 mod report;
@@ -33,6 +32,9 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         StreamCommand::AcceptLoss { stream, yes: true, server } => loss::run(&stream.name, server, settings),
         StreamCommand::AcceptLoss { stream, yes: false, server } => {
             loss::run_if_confirmed(&stream.name, server, settings)
+        }
+        StreamCommand::RmConsumer { stream, consumer, server } => {
+            rm::consumer(&stream.name, consumer, server, settings)
         }
         StreamCommand::Rm { stream, yes: true, server } => rm::run(&stream.name, server, settings),
         StreamCommand::Rm { stream, yes: false, server } => {

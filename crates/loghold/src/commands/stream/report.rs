@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
+use crate::table_report::{ConsumerReport, StreamRow};
+
 /// A report with the fields that a command reads, and with all that the daemon has sent.
 #[derive(Debug)]
 pub(super) struct Whole<T> {
@@ -11,38 +13,16 @@ pub(super) struct Whole<T> {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Listing {
-    pub(super) namespace: String,
-    /// The URL of the catalog.
-    pub(super) engines: String,
-    pub(super) needs_key: bool,
-    pub(super) data_dirs: Vec<std::path::PathBuf>,
-    pub(super) streams: Vec<Whole<Row>>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Row {
-    pub(super) name: String,
-    pub(super) table: String,
-    /// `None` while the store was not read.
-    pub(super) rows: Option<u64>,
-    /// Records a second, in the last minute.
-    pub(super) rate: f64,
-    pub(super) unsealed: u64,
-    pub(super) lag_ms: Option<u64>,
-    pub(super) bytes: u64,
-}
-
-#[derive(Debug, Deserialize)]
 pub(super) struct Stream {
     #[serde(flatten)]
-    pub(super) row: Row,
+    pub(super) row: StreamRow,
+    /// The directory of its log.
+    pub(super) path: Option<String>,
     pub(super) first: Option<u64>,
     pub(super) next: u64,
-    pub(super) consumers: Vec<Consumer>,
+    pub(super) consumers: Vec<ConsumerReport>,
     pub(super) store: String,
     pub(super) columns: Vec<Column>,
-    pub(super) misfits: u64,
     #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
@@ -59,12 +39,6 @@ pub(super) struct Erasing {
     pub(super) log_waits_for: Option<String>,
     pub(super) failure: Option<String>,
     pub(super) beyond_reach: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Consumer {
-    pub(super) name: String,
-    pub(super) lag: u64,
 }
 
 #[derive(Debug, Deserialize)]

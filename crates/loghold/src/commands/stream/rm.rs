@@ -1,4 +1,5 @@
-//! `loghold stream rm`: removes a stream with its records and its table.
+//! `loghold stream rm`: removes a stream with its records and its table. `loghold stream rm-consumer` removes
+//! one of its consumers.
 
 use quantity::counted;
 use reqwest::Method;
@@ -6,12 +7,12 @@ use serde_json::Value;
 
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::commands::stream::report::Row;
 use crate::confirm::confirm;
 use crate::exit::{Exit, Outcome};
 use crate::output::print_object;
 use crate::runtime::runtime;
 use crate::settings::Settings;
+use crate::table_report::StreamRow;
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
@@ -22,8 +23,20 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 
 /// Asks the user first. Without a terminal there is nobody to ask, so nothing is removed.
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let row: Row = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+    let row: StreamRow = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
     let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
     confirm(&format!("remove the stream {name} and the table {} with {rows} for good", row.table))?;
     run(name, server, settings)
+}
+
+pub(super) fn consumer(
+    stream: &str,
+    name: &str,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> Outcome<Exit> {
+    let client = Client::new(server, settings)?;
+    let request = || client.request(Method::DELETE, &[stream, "consumers", name], &[]);
+    let left: Value = runtime()?.block_on(client.ask(request))?;
+    print_object(settings.format, &left, || vec![("removed", format!("the consumer {name} of {stream}"))])
 }

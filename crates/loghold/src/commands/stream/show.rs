@@ -1,6 +1,7 @@
 //! `loghold stream show`: prints a stream's columns, and what its owner should know about them.
 
 use quantity::counted;
+use streams::SEALER;
 
 use crate::args::OutputFormat;
 use crate::args::stream::{SERVER, ServerArguments};
@@ -25,7 +26,8 @@ pub(super) fn print_report(
     let stream = &report.known;
     print_object(format, report, || {
         let names = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
-        let consumers = stream.consumers.iter().map(|consumer| {
+        // The lines about unsealed records say how far the sealer is.
+        let consumers = stream.consumers.iter().filter(|consumer| consumer.name != SEALER).map(|consumer| {
             ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
         });
         let expire = (!stream.expire.is_empty()).then(|| ("expire", stream.expire.join(", ")));
@@ -38,6 +40,7 @@ pub(super) fn print_report(
         names
             .into_iter()
             .zip(cells(&stream.row))
+            .chain(stream.path.clone().map(|path| ("log", path)))
             .chain([("store", stream.store.clone())])
             .chain(expire)
             .chain(erasing.map(|what| ("erasing", what)))

@@ -10,10 +10,10 @@ use crate::args::OutputFormat;
 use crate::args::stream::SqlArguments;
 use crate::commands::sql_init::sql_text;
 use crate::commands::stream::client::Client;
-use crate::commands::stream::report::Listing;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::runtime::runtime;
 use crate::settings::Settings;
+use crate::table_report::StreamsReport;
 
 const DUCKDB: &str = "duckdb";
 
@@ -25,8 +25,10 @@ const KEY_VARIABLE: &str = "LOGHOLD_CATALOG_KEY";
 
 pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(&arguments.server, settings)?;
-    let Listing { namespace, engines, needs_key, .. } = runtime()?.block_on(client.get(&[]))?;
-    let catalog = reachable(&engines, &client.server).ok_or_else(|| client.foreign("it names no catalog"))?;
+    let StreamsReport { namespace, engines, needs_key, .. } = runtime()?.block_on(client.get(&[]))?;
+    let catalog = engines
+        .and_then(|engines| reachable(&engines, &client.server))
+        .ok_or_else(|| client.foreign("it names no catalog"))?;
     expect_extensions()?;
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {

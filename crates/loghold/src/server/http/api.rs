@@ -5,11 +5,11 @@ use std::time::UNIX_EPOCH;
 
 use host::Clock;
 use http_server::Server;
+use quantity::milliseconds;
 use serde_json::Value;
 use streams::NamedStreams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::chunk_report::milliseconds;
 use crate::server::daemon::Daemon;
 use crate::server::http::body::Budget;
 use crate::server::http::events::Events;
@@ -22,6 +22,9 @@ const STREAMS_MAX: usize = 2048;
 
 /// The most readers of the log at the same time, and the most followers. Each of them has a thread.
 const READERS_MAX: usize = 256;
+
+/// The most requests for the newest rows of a table at the same time.
+const PEEKERS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Api {
@@ -37,6 +40,7 @@ pub(super) struct Api {
     pub(super) readers: Places,
     /// Followers have places of their own. They stay for long, and must not keep out other readers.
     pub(super) followers: Places,
+    pub(super) peekers: Places,
 }
 
 /// Room for a limited number of long answers.
@@ -57,6 +61,7 @@ impl Api {
             streams: places(STREAMS_MAX),
             readers: places(READERS_MAX),
             followers: places(READERS_MAX),
+            peekers: places(PEEKERS_MAX),
         }
     }
 
@@ -69,7 +74,7 @@ impl Api {
 
 impl Places {
     pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let full = |_| Problem::new("too_many", "as many streams are open as there may be");
+        let full = |_| Problem::new("too_many", "as many requests of this kind are open as there may be");
         Arc::clone(&self.0).try_acquire_owned().map_err(full)
     }
 }

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use data_manager::Hold;
 use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::event::Event;
+use quantity::milliseconds;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::chunk_report::milliseconds;
 use crate::path_report::PathReport;
 
 /// The longest silence on a stream. Then an empty event is sent, so that both ends notice a lost connection.

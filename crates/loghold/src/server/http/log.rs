@@ -10,12 +10,10 @@ use rtrans::TransId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{
-    Append, Change, Changed, ConsumerState, Form, Home, Keep, LogState, Read, RecordRef, Start, Stream, Trim,
-    Truncate,
+    Append, Change, Changed, Form, Home, Keep, LogState, Read, RecordRef, Start, Stream, Trim, Truncate,
 };
 use tokio::sync::mpsc;
 
-use crate::chunk_report::milliseconds;
 use crate::commands::log::RECORD_BYTES_MAX;
 use crate::exit::Failure;
 use crate::path_report::PathReport;
@@ -31,6 +29,7 @@ use crate::server::http::parameters::{
 };
 use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, of_kind};
 use crate::server::token::Scope;
+use crate::table_report::ConsumerReport;
 
 /// The default number of records in an answer that does not follow the log.
 const RECORDS: u64 = 1000;
@@ -50,17 +49,6 @@ pub(super) struct LogReport {
     pub(super) consumers: Vec<ConsumerReport>,
     /// The rules of `--keep` that are in effect.
     keep: Vec<String>,
-}
-
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub(super) struct ConsumerReport {
-    pub(super) name: String,
-    /// The last record that the consumer no longer needs.
-    position: Option<u64>,
-    /// The number of records that wait for the consumer.
-    pub(super) lag: u64,
-    /// How long the first of them has waited.
-    pub(super) lag_ms: Option<u64>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -140,14 +128,8 @@ pub(super) struct Keeping {
 
 impl LogReport {
     pub(super) fn of(stream: &Stream, LogState { first, next, consumers, keep }: LogState) -> LogReport {
-        let consumer = |ConsumerState { status, waits }| ConsumerReport {
-            name: status.name,
-            position: status.position.map(TransId::get),
-            lag: status.lag,
-            lag_ms: waits.map(milliseconds),
-        };
         let dir = match stream.home() {
-            Home::Dir(dir) | Home::Own(dir) => dir.as_path(),
+            Home::Dir(dir) | Home::Own { dir, .. } => dir.as_path(),
             Home::Simulated(disk) => disk.root(),
         };
         LogReport {
@@ -155,7 +137,7 @@ impl LogReport {
             first: first.map(TransId::get),
             last: first.and(next.previous()).map(TransId::get),
             next: next.get(),
-            consumers: consumers.into_iter().map(consumer).collect(),
+            consumers: consumers.into_iter().map(ConsumerReport::from).collect(),
             keep: keep.iter().map(Keep::to_string).collect(),
         }
     }
@@ -201,8 +183,8 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
         && stream.change(Change::Join(name.clone(), start)).await? == Changed::Done
     {
         daemon.notes().say(&format!(
-            "the log {} has the new consumer {name}, and keeps its records for it",
-            stream.home()
+            "{} has the new consumer {name}, and keeps its records for it",
+            stream.home().called()
         ));
     }
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());

@@ -25,11 +25,13 @@ use crate::health::trouble::CODES;
 use crate::server::http::api::Api;
 use crate::server::http::call::Call;
 use crate::server::http::headers::accepts;
-use crate::server::http::log::{ConsumerReport, LogReport};
+use crate::server::http::log::LogReport;
 use crate::server::http::parameters::Nothing;
 use crate::server::http::process::Process;
 use crate::server::http::reply::{OPEN_METRICS, PLAIN_METRICS, Problem, text};
+use crate::server::http::stream_metrics::StreamMetrics;
 use crate::server::jobs::FollowerLag;
+use crate::table_report::ConsumerReport;
 
 /// The most consumers that have a value of their own.
 const CONSUMERS_MAX: usize = 100;
@@ -62,6 +64,8 @@ pub(super) struct Snapshot {
     pub(super) conditions: Vec<Cow<'static, str>>,
     pub(super) from_memory: u64,
     pub(super) sealers: Vec<Backlog>,
+    /// `None` without a directory for named streams.
+    pub(super) streams: Option<StreamMetrics>,
     pub(super) appends_refused: Option<u64>,
     /// The bytes of the files of snapshots: in memory, and on the disk.
     pub(super) scratch: [u64; 2],
@@ -93,18 +97,21 @@ impl Snapshot {
         // Two plans may give their datasets one name, and a metric has one value for each.
         sealers.sort_by(|one, other| (&one.dataset, other.records).cmp(&(&other.dataset, one.records)));
         sealers.dedup_by(|one, other| one.dataset == other.dataset);
+        let troubles = daemon.health.troubles(hold);
+        let of_streams = || daemon.named.as_ref()?.free_bytes();
         Snapshot {
+            streams: daemon.named.as_ref().map(|all| StreamMetrics::of(all, &troubles)),
             totals: hold.totals(),
             dirs: hold.data_dirs(),
             sources: hold.sources(),
             leases: hold.leases().len(),
             cache: engines.cache().map(|(cache, _)| cache.counters()),
             log: log.and_then(Stream::metrics).map(Box::new),
-            log_free_bytes: log.and_then(|log| log.home().free_bytes()),
+            log_free_bytes: log.and_then(|log| log.home().free_bytes()).into_iter().chain(of_streams()).min(),
             consumers: consumers.unwrap_or_default(),
             endpoint: engines.cache().map(|_| engines.endpoint.clone()),
             http_times: api.server.times(),
-            conditions: daemon.health.troubles(hold).into_iter().map(|trouble| trouble.code).collect(),
+            conditions: troubles.into_iter().map(|trouble| trouble.code).collect(),
             from_memory: engines.answers_from_memory(),
             sealers,
             appends_refused: log.map(Stream::appends_refused),
@@ -155,7 +162,7 @@ pub(super) type Metric<'a> = (&'a str, &'a str, Option<&'a Unit>, &'a dyn Encode
 
 pub(super) struct Writer<'a>(pub(super) DescriptorEncoder<'a>);
 
-fn count(value: u64) -> ConstCounter<u64> {
+pub(super) fn count(value: u64) -> ConstCounter<u64> {
     ConstCounter::new(value)
 }
 
@@ -171,7 +178,7 @@ impl Writer<'_> {
     }
 
     /// Writes a gauge with several values, each with its own value of the label.
-    fn gauges(
+    pub(super) fn gauges(
         &mut self,
         (name, help, unit): (&str, &str, Option<&Unit>),
         label: &str,
@@ -200,6 +207,7 @@ impl Collector for Snapshot {
         let current = |code: &str| self.conditions.iter().filter(|known| **known == code).count() as u64;
         let conditions = CODES.iter().map(|(code, _)| (code, current(code)));
         writer.gauges(("condition", "Current problems, by code", None), "code", conditions)?;
+        self.streams.iter().try_for_each(|streams| streams.write(&mut writer))?;
         self.write_hold(&mut writer)?;
         self.write_disks(&mut writer)?;
         self.write_fleet(&mut writer)?;
@@ -369,7 +377,12 @@ impl Snapshot {
             writer.times(name, "Time until an answer begins", &by_time, micros)?;
         }
         if let Some(free) = self.log_free_bytes {
-            writer.write(&[("log_disk_free", "Free bytes on the disk of the log", BYTES, &gauge(free))])?;
+            writer.write(&[(
+                "log_disk_free",
+                "Free bytes on the disk of the log, or on that of the named streams",
+                BYTES,
+                &gauge(free),
+            )])?;
         }
         if let Some(log) = &self.log {
             writer.write(&[

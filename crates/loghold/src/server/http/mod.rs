@@ -28,6 +28,8 @@ mod reference;
 mod reply;
 mod router;
 mod routes;
+mod stream_metrics;
+#[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;
 mod upkeep;
 

@@ -17,6 +17,7 @@ use crate::commands::lease::LeaseReport;
 use crate::commands::sealing::why::{WhyReport, report_on};
 use crate::commands::status::report::StatusReport;
 use crate::exit::{Failure, Outcome};
+use crate::health::Parts;
 use crate::server::http::api::{Api, unix_ms};
 use crate::server::http::call::Call;
 use crate::server::http::events::{Place, written};
@@ -27,6 +28,7 @@ use crate::server::http::parameters::{Nothing, Switch, is_on};
 use crate::server::http::reply::{EVENTS, Json, Problem, of_kind};
 use crate::server::jobs::{JobReport, shown_without_secrets};
 use crate::stop_signal::end_of;
+use crate::table_report::PlannedTable;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Sealing {
@@ -49,6 +51,12 @@ pub(super) struct Overview {
     began_unix_ms: u64,
     unix_ms: u64,
     status: StatusReport,
+    /// Whether the daemon has a directory for named streams. `/v1/streams` lists them.
+    has_streams: bool,
+    /// The tables that plans make of logs.
+    tables: Vec<PlannedTable>,
+    /// The address for engines.
+    engines: Option<String>,
     /// Bytes of chunks that were downloaded from sources since the start.
     fetched_bytes: u64,
     /// For each data directory, the time until its disk is full if it continues to fill as in the last hour;
@@ -172,6 +180,10 @@ pub(super) fn overview(api: &Api) -> Overview {
         }
     });
     let sealers = now.logs.sealers.iter().map(|(job, output)| JobReport {
+        name: format!(
+            "the sealer of {}",
+            output.known_plan().map_or_else(|| output.settings().name, |plan| plan.dataset.clone())
+        ),
         command: shown_without_secrets(&job.shown),
         failed_with: output.sealer_failure().map(|error| Failure::from(error).exit as u8),
     });
@@ -184,6 +196,9 @@ pub(super) fn overview(api: &Api) -> Overview {
         buckets: BucketReport::of(&now.engines.endpoint),
         full_in_ms,
         status,
+        has_streams: api.daemon.named.is_some(),
+        tables: api.daemon.tables(),
+        engines: now.engines_url(),
         fetched_bytes: hold.totals().fetched_bytes,
         cache,
         leases: hold.leases().iter().map(LeaseReport::new).collect(),

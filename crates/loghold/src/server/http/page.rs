@@ -14,13 +14,23 @@ const POLICY: &str =
 
 const JAVASCRIPT: &str = "text/javascript";
 
-const FILES: [(&str, &str, &[u8]); 7] = [
+const FILES: [(&str, &str, &[u8]); 17] = [
     ("/", "text/html; charset=utf-8", include_bytes!("page/index.html")),
     ("/page.css", "text/css", include_bytes!("page/page.css")),
-    ("/page.js", JAVASCRIPT, include_bytes!("page/page.js")),
+    ("/streams.css", "text/css", include_bytes!("page/streams.css")),
     ("/api.js", JAVASCRIPT, include_bytes!("page/api.js")),
+    ("/buckets.js", JAVASCRIPT, include_bytes!("page/buckets.js")),
     ("/coverage.js", JAVASCRIPT, include_bytes!("page/coverage.js")),
     ("/elements.js", JAVASCRIPT, include_bytes!("page/elements.js")),
+    ("/fleet.js", JAVASCRIPT, include_bytes!("page/fleet.js")),
+    ("/hold.js", JAVASCRIPT, include_bytes!("page/hold.js")),
+    ("/log.js", JAVASCRIPT, include_bytes!("page/log.js")),
+    ("/page.js", JAVASCRIPT, include_bytes!("page/page.js")),
+    ("/plot.js", JAVASCRIPT, include_bytes!("page/plot.js")),
+    ("/snippets.js", JAVASCRIPT, include_bytes!("page/snippets.js")),
+    ("/stream.js", JAVASCRIPT, include_bytes!("page/stream.js")),
+    ("/streams.js", JAVASCRIPT, include_bytes!("page/streams.js")),
+    ("/verdict.js", JAVASCRIPT, include_bytes!("page/verdict.js")),
     ("/words.js", JAVASCRIPT, include_bytes!("page/words.js")),
 ];
 

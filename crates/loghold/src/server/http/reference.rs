@@ -1,4 +1,5 @@
-//! Generates `docs/reference.md` from the code: `LOGHOLD_WRITE=1 cargo test -p loghold reference` updates it.
+//! Generates three pages of `docs/reference` from the code. `LOGHOLD_WRITE=1 cargo test -p loghold reference` updates
+//! them.
 
 use std::path::Path;
 
@@ -7,12 +8,36 @@ use object_cache::Counters;
 use prometheus_client::encoding::text::encode;
 
 use super::metrics::Snapshot;
+use super::stream_metrics::StreamMetrics;
 use crate::protocol::CODES;
 
-const HEAD: &str = "\
-# Reference
+const SETTINGS: &str = "\
+# Settings of `loghold serve`
 
-Made from the code. [Serving](serving.md) explains the settings, and [repairing](repairing.md) the alerts.
+Each setting is an option, and a key of [the file of settings](../service.md#put-the-settings-into-a-file). The
+directory of the streams is the argument DIR, and the key `dir`. This page is made from the code.
+
+| option or key | variable | default | meaning |
+|---|---|---|---|
+";
+
+const METRICS: &str = "\
+# Metrics
+
+[The daemon serves these](../service.md#watch-it) at `/metrics`, and adds `_total` to the names of counters. For a
+named stream, the label `dataset` has the stream's name. This page is made from the code.
+
+| name | kind | meaning |
+|---|---|---|
+";
+
+const REFUSALS: &str = "\
+# Codes of refusals over HTTP
+
+Each error of [the HTTP API](http.md) has one of these in its field `code`. This page is made from the code.
+
+| code | status | meaning |
+|---|---|---|
 ";
 
 fn row(cells: &[String]) -> String {
@@ -40,10 +65,7 @@ fn settings() -> String {
     };
     let mut rows: Vec<String> = args.filter(is_setting).map(text).collect();
     rows.sort();
-    format!(
-        "\n## Settings of `serve`\n\n| option, and key in the file | variable | default | |\n|---|---|---|---|\n{}",
-        rows.concat()
-    )
+    rows.concat()
 }
 
 fn metrics() -> String {
@@ -55,19 +77,14 @@ fn metrics() -> String {
         let kind = text.lines().find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")));
         rows += &row(&[code(name), kind.unwrap().to_owned(), help.trim_end_matches('.').to_owned()]);
     }
-    format!(
-        "\n## Metrics\n\n`/metrics` adds `_total` to the names of counters.\n\n| name | kind | |\n|---|---|---|\n{rows}"
-    )
+    rows
 }
 
 fn codes() -> String {
     let rows = CODES
         .iter()
         .map(|(name, status, _, title)| row(&[code(name), status.to_string(), (*title).to_owned()]));
-    format!(
-        "\n## Codes of refusals over HTTP\n\n| code | status | |\n|---|---|---|\n{}",
-        rows.collect::<String>()
-    )
+    rows.collect()
 }
 
 impl Snapshot {
@@ -76,6 +93,7 @@ impl Snapshot {
         Snapshot {
             cache: Some(Counters::default()),
             log: Some(Box::default()),
+            streams: Some(StreamMetrics::default()),
             endpoint: Some(s3_endpoint::Endpoint::new([])),
             log_free_bytes: Some(1),
             appends_refused: Some(0),
@@ -88,11 +106,15 @@ impl Snapshot {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the page is no part of a data directory")]
 fn the_reference_says_what_the_code_does() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference.md");
-    let text = [HEAD.to_owned(), settings(), metrics(), codes()].concat();
-    if std::env::var_os("LOGHOLD_WRITE").is_some() {
-        std::fs::write(&page, &text).unwrap();
+    for (name, head, rows) in
+        [("settings", SETTINGS, settings()), ("metrics", METRICS, metrics()), ("refusals", REFUSALS, codes())]
+    {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"));
+        let text = format!("{head}{rows}");
+        if std::env::var_os("LOGHOLD_WRITE").is_some() {
+            std::fs::write(&page, &text).unwrap();
+        }
+        let there = std::fs::read_to_string(&page).unwrap_or_default();
+        assert!(there == text, "{name}.md is outdated: LOGHOLD_WRITE=1 cargo test -p loghold reference");
     }
-    let there = std::fs::read_to_string(&page).unwrap_or_default();
-    assert!(there == text, "it is outdated: LOGHOLD_WRITE=1 cargo test -p loghold reference");
 }

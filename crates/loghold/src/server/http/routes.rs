@@ -106,6 +106,8 @@ fn of_streams() -> Vec<Route> {
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers").at_once(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
             .at_once(streams::remove),
+        get("/v1/streams/{stream}/rows", "The newest rows of its table, as text for people")
+            .at_once(streams::rows),
         get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),
         Path(Method::POST, "/v1/streams/{stream}/records", Some(Append), SEND)
             .at_once(streams::append)

@@ -3,51 +3,44 @@
 use std::sync::Arc;
 
 use schemars::JsonSchema;
-use sealer::{Dataset, Pin, Shape, ShapedColumn};
+use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
 use streams::{Erasing, NamedStream, NamedStreams};
 
-use crate::chunk_report::milliseconds;
 use crate::protocol::Appended;
 use crate::secrets::without_secrets;
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
 use crate::server::http::intake;
 use crate::server::http::log::{Appending, LogReport, bytes_max};
-use crate::server::http::parameters::Nothing;
+use crate::server::http::parameters::{Count, Nothing, Switch, is_on};
 use crate::server::http::reply::{Created, Json, Problem};
 use crate::server::http::upkeep::ErasingReport;
+use crate::table_report::{StreamRow, StreamsReport};
 
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct StreamsReport {
-    /// The namespace of their tables.
-    namespace: String,
-    /// The address of the Iceberg catalog.
-    engines: Option<String>,
-    /// Whether that catalog asks for one of the daemon's `--keys`.
-    needs_key: bool,
-    /// The directories of the hold, by which `loghold status` reaches the daemon.
-    data_dirs: Vec<String>,
-    streams: Vec<StreamRow>,
+/// How many rows are sent unless the request says otherwise, and at most.
+const ROWS: u64 = 10;
+const ROWS_MAX: u64 = 100;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Showing {
+    /// Also send the records of each minute of the last hour
+    last_hour: Option<Switch>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Peeking {
+    /// How many rows to send, at most 100 [default: 10]
+    limit: Option<Count>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct StreamRow {
-    name: String,
-    /// Its table, with the namespace.
-    table: String,
-    /// Null while the store was not read.
-    rows: Option<u64>,
-    /// The records a second in the last minute.
-    rate: f64,
-    /// The records that are in the table, but not in the store yet.
-    unsealed: u64,
-    /// How long the first of them has waited.
-    lag_ms: Option<u64>,
-    /// The size of its files in the store.
-    bytes: u64,
-    /// How many chunks these files are in.
-    chunks: usize,
+pub(super) struct RowsReport {
+    /// Each field of a struct is a column of its own, such as `customer.city`.
+    columns: Vec<String>,
+    /// The cells of each row as text, with the newest row first. A cell is cut after 200 characters.
+    rows: Vec<Vec<Option<String>>>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -59,8 +52,6 @@ pub(super) struct StreamReport {
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
-    /// How many values are in no column, but in `_rest` or `_raw`.
-    misfits: u64,
     /// Sentences about records and keys that have no column.
     notes: Vec<String>,
     /// The bounds beyond which its rows expire.
@@ -107,18 +98,10 @@ pub(super) struct Pinning {
     kind: String,
 }
 
-impl StreamRow {
-    fn of(named: &NamedStream, namespace: &str) -> StreamRow {
-        let figures = named.figures();
-        StreamRow {
-            name: named.name().to_owned(),
-            table: format!("{namespace}.{}", named.table()),
-            rows: figures.rows,
-            rate: figures.rate,
-            unsealed: figures.unsealed,
-            lag_ms: figures.waits.map(milliseconds),
-            bytes: figures.bytes,
-            chunks: figures.chunks,
+impl Showing {
+    fn apply(&self, row: &mut StreamRow) {
+        if !is_on(self.last_hour.as_ref()) {
+            row.last_hour.clear();
         }
     }
 }
@@ -154,26 +137,45 @@ impl From<ShapedColumn> for ColumnReport {
     }
 }
 
-pub(super) fn list(call: &Call, _: Nothing) -> Result<Json<StreamsReport>, Problem> {
-    let (all, scheme) = (call.api.named()?, call.now.chosen.scheme());
-    let namespace = all.site().namespace.clone();
-    let streams = all.all().iter().map(|named| StreamRow::of(named, &namespace)).collect();
-    let engines = call.now.engines.address.map(|address| format!("{scheme}://{address}"));
-    let data_dirs = call.now.chosen.settings.data_dirs().iter().flat_map(std::path::absolute);
-    let data_dirs = data_dirs.map(|dir| dir.display().to_string()).collect();
-    let needs_key = call.now.chosen.arguments.keys.is_some();
-    Ok(Json(StreamsReport { namespace, engines, needs_key, data_dirs, streams }))
+pub(super) fn list(call: &Call, showing: Showing) -> Result<Json<StreamsReport>, Problem> {
+    let mut report = call.api.daemon.report_on(call.api.named()?);
+    report.streams.iter_mut().for_each(|row| showing.apply(row));
+    Ok(Json(report))
 }
 
-pub(super) async fn show(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<StreamReport>, Problem> {
-    report(api.named()?, api.named()?.get(&stream.unwrap_or_default())?).await
+pub(super) async fn show(
+    Call { api, stream, .. }: Call,
+    showing: Showing,
+) -> Result<Json<StreamReport>, Problem> {
+    report(api.named()?, api.named()?.get(&stream.unwrap_or_default())?, showing).await
 }
 
-async fn report(all: &NamedStreams, named: Arc<NamedStream>) -> Result<Json<StreamReport>, Problem> {
+pub(super) async fn rows(
+    Call { api, stream, .. }: Call,
+    Peeking { limit }: Peeking,
+) -> Result<Json<RowsReport>, Problem> {
+    let count = Some(limit.map_or(ROWS, |limit| limit.0)).filter(|count| *count <= ROWS_MAX);
+    let count = count.and_then(|count| usize::try_from(count).ok());
+    let count = count
+        .ok_or_else(|| Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows")))?;
+    // Each of these has a thread and a row group in memory.
+    let _place = api.peekers.take()?;
+    let NewestRows { columns, rows, .. } =
+        api.named()?.get(&stream.unwrap_or_default())?.newest_rows(count).await?;
+    Ok(Json(RowsReport { columns, rows }))
+}
+
+async fn report(
+    all: &NamedStreams,
+    named: Arc<NamedStream>,
+    showing: Showing,
+) -> Result<Json<StreamReport>, Problem> {
     let (namespace, table) = (all.site().namespace.clone(), named.snapshot().await);
     let erasing =
         Some(all.erasing(named.name()).await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
-    blocking(move || describe(&named, &namespace, &table, erasing)).await
+    let Json(mut report) = blocking(move || describe(&named, &namespace, &table, erasing)).await?;
+    showing.apply(&mut report.row);
+    Ok(Json(report))
 }
 
 /// The log can be shown whatever the store does.
@@ -191,7 +193,6 @@ fn describe(
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         store: without_secrets(named.store_url()),
         columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
-        misfits: shape.map_or(0, Shape::misfits),
         notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
         expire: named.upkeep().expire.iter().map(ToString::to_string).collect(),
         erasing: erasing.map(ErasingReport::from),
@@ -215,7 +216,7 @@ pub(super) async fn pin(
 ) -> Result<Json<StreamReport>, Problem> {
     let (all, pin) = (call.api.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
     let named = all.pin(name_in(&call), pin).await?;
-    report(&all, named).await
+    report(&all, named, Showing { last_hour: None }).await
 }
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {

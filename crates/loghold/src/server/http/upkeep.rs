@@ -1,10 +1,10 @@
 //! The routes by which rows leave a stream's table: erasures, and the loss of files.
 
+use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::Serialize;
 use streams::{ERASED_MAX, Erasing};
 
-use crate::chunk_report::milliseconds;
 use crate::loss_report::LossReport;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::Nothing;

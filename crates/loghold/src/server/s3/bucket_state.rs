@@ -36,7 +36,8 @@ impl BucketState {
     pub(super) fn trouble(&self) -> Option<Trouble> {
         let name = &self.name;
         if let Some(reason) = &*locked(&self.refused) {
-            let advice = "look at its name, and at the credentials and the endpoint in the environment";
+            let advice =
+                "Check the bucket's name, and the credentials and the endpoint in the daemon's environment.";
             return Some(Trouble::new(
                 "bucket_refuses",
                 format!("the bucket {name} cannot be read: {reason}"),
@@ -47,7 +48,7 @@ impl BucketState {
         Some(Trouble::new(
             "bucket_away",
             what,
-            "what was read and listed before is answered from here meanwhile",
+            "Check the bucket and the network. Until then, engines can only read what the daemon has a copy of.",
         ))
     }
 

@@ -196,7 +196,7 @@ impl Engines {
     }
 
     pub(super) fn troubles(&self) -> Vec<Trouble> {
-        let advice = "mount its disk or make the directory, and reload the service";
+        let advice = "Mount its disk or make the directory, and reload the service.";
         let left_out =
             self.buckets.left_out.iter().map(|what| Trouble::new("bucket_refuses", what.clone(), advice));
         left_out.chain(self.buckets.open.iter().filter_map(|bucket| bucket.state.trouble())).collect()

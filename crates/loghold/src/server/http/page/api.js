@@ -9,16 +9,27 @@
  * @typedef {{ source: string, successes: number, failures: number, last_error: string | null, closed_for_ms: number | null,
  *   connections: number }} Source
  * @typedef {{ dataset_id: string, dataset_name: string | null, blocks: Blocks[], ranges: number }} Dataset
- * @typedef {{ is_well: boolean, troubles: { code: string, what: string, advice: string }[], chunks: Record<string, number>,
+ * @typedef {{ code: string, what: string, advice: string, stream?: string }} Trouble
+ * @typedef {{ is_well: boolean, troubles: Trouble[], chunks: Record<string, number>,
  *   data_dirs: DataDir[], datasets: Dataset[], missing: Chunk[], missing_chunks: number, sources: Source[] }} Status
  * @typedef {{ held_bytes: number, held_bytes_max: number, local_bytes: number, source_bytes: number }} Cache
  * @typedef {{ name: string, owner: string, ends_in_ms: number, chunks: number, held_back_bytes: number }} Lease
  * @typedef {{ name: string, position: number | null, lag: number, lag_ms: number | null }} Consumer
  * @typedef {{ path: string | null, first: number | null, last: number | null, consumers: Consumer[] }} Log
- * @typedef {{ command: string, failed_with: number | null }} Job
+ * @typedef {{ name: string, command: string, failed_with: number | null }} Job
  * @typedef {{ name: string, answered: number, refused: number, failed: number }} Bucket
  * @typedef {{ version: string, began_unix_ms: number, unix_ms: number, status: Status, fetched_bytes: number,
- *   full_in_ms: (number | null)[], cache: Cache | null, buckets: Bucket[], leases: Lease[], log: Log | null, jobs: Job[] }} Overview
+ *   full_in_ms: (number | null)[], cache: Cache | null, buckets: Bucket[], leases: Lease[], log: Log | null, jobs: Job[],
+ *   has_streams: boolean, tables: { table: string, rows: number | null, unsealed: number }[], engines: string | null }} Overview
+ * @typedef {{ name: string, table: string, rows: number | null, rate: number, last_hour: number[], unsealed: number,
+ *   lag_ms: number | null, bytes: number, misfits: number, consumer_count: number, slowest_consumer: Consumer | null }} StreamRow
+ * @typedef {{ store: string, dir: string, free_bytes: number | null, engines: string | null, needs_key: boolean,
+ *   streams: StreamRow[] }} Listing
+ * @typedef {{ path: string, name: string, type: string, widened_at: number | null, is_pinned: boolean, is_renamed: boolean,
+ *   misfits: number, first_misfit: number | null, mend: string | null }} Column
+ * @typedef {StreamRow & { next: number, consumers: Consumer[], columns: Column[], notes: string[], expire: string[],
+ *   erasing: { in_table: number } | null }} Stream
+ * @typedef {{ columns: string[], rows: (string | null)[][] }} Rows
  * @typedef {{ samples: { unix_ms: number, fetched_bytes: number }[] }} History
  * @typedef {{ blocks: Blocks, runs: (Blocks & { part: string })[] }} Coverage
  * @typedef {{ name: string, state: string, chunks: number, chunks_missing: number, plan: number, capacity: number, rack: string | null,
@@ -31,18 +42,30 @@
 
 const TOKEN = "token";
 
+/** A request that has no answer after this time is given up. */
+const ANSWER_MS_MAX = 15_000;
+
 /** An answer with an error status. */
 export class Refused extends Error {
-  /** @param {number} status */
-  constructor(status) {
-    super(`the answer is ${status}`);
+  /**
+   * @param {number} status
+   * @param {{ code?: string, detail?: string }} problem
+   */
+  constructor(status, problem) {
+    super(problem.detail ?? `the daemon has answered with the status ${status}`);
     this.status = status;
+    this.isAboutToken = status === 401 || problem.code === "no_scope";
   }
+}
+
+export function hasToken() {
+  return Boolean(sessionStorage.getItem(TOKEN));
 }
 
 /** @param {string} token */
 export function keepToken(token) {
-  sessionStorage.setItem(TOKEN, token.trim());
+  // A header cannot have other characters, and a request with them would fail like a lost connection.
+  sessionStorage.setItem(TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
 }
 
 /**
@@ -53,7 +76,7 @@ async function ask(path, more) {
   const token = sessionStorage.getItem(TOKEN);
   const answer = await fetch(path, { ...more, headers: token ? { Authorization: `Bearer ${token}` } : {} });
   if (!answer.ok) {
-    throw new Refused(answer.status);
+    throw new Refused(answer.status, await answer.json().catch(() => ({})));
   }
   return answer;
 }
@@ -64,12 +87,12 @@ async function ask(path, more) {
  * @returns {Promise<T>}
  */
 export async function get(path) {
-  const answer = await ask(path, {});
+  const answer = await ask(path, { signal: AbortSignal.timeout(ANSWER_MS_MAX) });
   return answer.json();
 }
 
 /**
- * The events of a stream, until it is cut. An `EventSource` could not send the token.
+ * Yields the events of an answer until it is cut. An `EventSource` could not send the token.
  * @param {string} path
  * @param {AbortSignal} signal
  */

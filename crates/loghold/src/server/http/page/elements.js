@@ -54,7 +54,7 @@ export function find(selector) {
 }
 
 /**
- * Puts these into a place, and touches only what differs: what somebody reads or has selected stays.
+ * Puts these into a place, and touches only what differs: what somebody reads, has selected or is clicking stays.
  * @param {Element} place
  * @param {Element[]} elements
  */
@@ -63,6 +63,8 @@ export function put(place, elements) {
     const old = place.children[at];
     if (!old) {
       place.append(made);
+    } else if (old.tagName === made.tagName && ["THEAD", "TBODY", "TR"].includes(made.tagName)) {
+      put(old, [...made.children]);
     } else if (!old.isEqualNode(made)) {
       old.replaceWith(made);
     }
@@ -81,7 +83,7 @@ export function withCode(text) {
 }
 
 /** Columns whose text is broken into lines. */
-const LONG = new Set(["Why", "Last failure", "Of", "From"]);
+const LONG = new Set(["Why", "Last failure", "Of", "From", "Stream", "Column", "Consumers"]);
 
 /**
  * Shows a table in a section, or hides the section when there are no rows.

@@ -61,3 +61,19 @@ export function called(of) {
   const id = of.dataset_id;
   return of.dataset_name ?? (id.length > 14 ? `${id.slice(0, 14)}…` : id);
 }
+
+/** @param {number} perSecond */
+export function rate(perSecond) {
+  if (perSecond > 0 && perSecond < 1) {
+    return `${number(Math.round(perSecond * 60))} a minute`;
+  }
+  return `${number(Math.round(perSecond))} a second`;
+}
+
+/**
+ * Returns words of the daemon with a capital letter and a full stop.
+ * @param {string} words
+ */
+export function sentence(words) {
+  return `${words.charAt(0).toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
+}

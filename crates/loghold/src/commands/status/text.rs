@@ -1,0 +1,167 @@
+//! Prints the status for people: the verdict, then the streams and tables, and the hold if it is in use.
+
+use std::time::Duration;
+
+use quantity::{counted, show_bytes, show_duration};
+
+use crate::args::OutputFormat;
+use crate::block_range::{show_block_range, show_block_ranges};
+use crate::chunk_report::{BlocksReport, ChunkReport};
+use crate::commands::status::report::{BlocksHere, StatusReport};
+use crate::commands::status::seen::Seen;
+use crate::commands::stream::list::{HEADINGS, cells};
+use crate::exit::{Exit, Outcome};
+use crate::output::{print, print_object, print_rows};
+use crate::table_report::{PlannedTable, StreamRow, StreamsReport};
+
+/// The most missing chunks that are shown to people, and the most streams.
+const MISSING_SHOWN_MAX: usize = 10;
+const STREAMS_SHOWN_MAX: usize = 20;
+
+/// Each bar of a plot has this many minutes.
+const MINUTES_IN_BAR: usize = 5;
+const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+/// Prints the status. `download_rate` is shown with the hold.
+pub(super) fn print_status(
+    format: OutputFormat,
+    seen: &Seen,
+    download_rate: Option<String>,
+) -> Outcome<Exit> {
+    print_object(format, &seen.shown(), || lines(seen, download_rate))?;
+    let mut streams: Vec<&StreamRow> = seen.streams.iter().flat_map(|all| &all.streams).collect();
+    if format != OutputFormat::Table || streams.is_empty() {
+        return Ok(Exit::Done);
+    }
+    let hidden = streams.len().saturating_sub(STREAMS_SHOWN_MAX);
+    if hidden > 0 {
+        streams.sort_by_key(|row| std::cmp::Reverse(row.last_hour.iter().sum::<u64>()));
+        streams.truncate(STREAMS_SHOWN_MAX);
+    }
+    // The plot takes the place of the table's name.
+    let headings = HEADINGS.map(|heading| if heading == "TABLE" { "LAST HOUR" } else { heading });
+    print(|out| writeln!(out))?;
+    print_rows(format, &headings, &streams, |row| {
+        let [name, _, figures @ ..] = cells(row);
+        [name, plot(&row.last_hour)].into_iter().chain(figures).collect()
+    })?;
+    if hidden == 0 {
+        return Ok(Exit::Done);
+    }
+    print(|out| writeln!(out, "These are the busiest. `loghold streams` also lists the other {hidden}."))
+}
+
+fn lines(
+    Seen { status, streams, tables, .. }: &Seen,
+    download_rate: Option<String>,
+) -> Vec<(&'static str, String)> {
+    let mut lines = vec![("state", if status.is_well { "well" } else { "needs care" }.to_owned())];
+    lines.extend(status.troubles.iter().map(|trouble| ("trouble", trouble.to_string())));
+    lines.extend(streams.iter().flat_map(of_streams));
+    lines.extend(tables.iter().map(|table| ("table", of_table(table))));
+    let is_hold_used = !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
+    if is_hold_used || (streams.is_none() && tables.is_empty()) {
+        lines.extend(of_hold(status).into_iter().chain(download_rate.map(|rate| ("coming", rate))));
+    }
+    lines
+}
+
+fn of_streams(all: &StreamsReport) -> [(&'static str, String); 3] {
+    let rows: Option<u64> = all.streams.iter().map(|row| row.rows).sum();
+    let summary = match (all.streams.len(), rows) {
+        (0, _) => "none yet; `loghold append NAME FILE` makes the first one".to_owned(),
+        (count, Some(rows)) => format!("{count}, with {}", counted(rows, "row")),
+        (count, None) => count.to_string(),
+    };
+    let bytes = show_bytes(all.streams.iter().map(|row| row.bytes).sum());
+    let free = all.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
+    [
+        ("streams", summary),
+        ("store", format!("{}: {bytes} of tables", all.store)),
+        ("disk", format!("{}{free}", all.dir)),
+    ]
+}
+
+fn of_table(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
+    let rows = rows.map_or_else(|| "its rows are not known yet".to_owned(), |rows| counted(rows, "row"));
+    let unsealed =
+        (*unsealed > 0).then(|| format!("; its dataset has {} to seal", counted(*unsealed, "record")));
+    format!("{table}: {rows}{}", unsealed.unwrap_or_default())
+}
+
+/// Returns a bar for each few minutes. A dot means that no record came.
+fn plot(minutes: &[u64]) -> String {
+    let sums: Vec<u64> = minutes.chunks(MINUTES_IN_BAR).map(|some| some.iter().sum()).collect();
+    let most = sums.iter().copied().max().unwrap_or(0).max(1);
+    let bar = |sum: &u64| {
+        let height = usize::try_from(sum.saturating_mul(BARS.len() as u64).div_ceil(most)).ok()?;
+        BARS.get(height.checked_sub(1)?).copied()
+    };
+    sums.iter().map(|sum| bar(sum).unwrap_or('·')).collect()
+}
+
+fn of_hold(report: &StatusReport) -> Vec<(&'static str, String)> {
+    let chunks = &report.chunks;
+    let mut parts = vec![format!("{} ready ({})", chunks.ready, show_bytes(chunks.ready_bytes))];
+    let others = [
+        (chunks.queued + chunks.staging, "to come"),
+        (chunks.failed, "failed"),
+        (chunks.away, "away"),
+        (chunks.retired + chunks.removing, "going"),
+    ];
+    parts
+        .extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")));
+    if chunks.partial > 0 {
+        parts.push(format!("{} partial ({})", chunks.partial, show_bytes(chunks.partial_bytes)));
+    }
+    let mut lines = vec![("chunks", parts.join(", "))];
+    lines.extend(report.data_dirs.iter().map(|dir| {
+        let (chunks, free) = (show_bytes(dir.ready_bytes), show_bytes(dir.free_bytes));
+        let staged = if dir.staged_bytes > 0 {
+            format!(" {} staged,", show_bytes(dir.staged_bytes))
+        } else {
+            String::new()
+        };
+        ("disk", format!("{}: {chunks} of chunks,{staged} {free} free", dir.path.shown()))
+    }));
+    lines.extend(report.datasets.iter().map(|dataset| ("dataset", line_of(dataset))));
+    lines.extend(report.missing.iter().take(MISSING_SHOWN_MAX).map(|chunk| ("missing", why(chunk))));
+    let more = report.missing_chunks.saturating_sub(MISSING_SHOWN_MAX);
+    if more > 0 {
+        lines.push(("missing", format!("{} more: `loghold chunk ls`", counted(more, "chunk"))));
+    }
+    lines
+}
+
+fn line_of(dataset: &BlocksHere) -> String {
+    let ranges: Vec<_> = dataset.blocks.iter().map(BlocksReport::range).collect();
+    let name = dataset.dataset_name.as_ref().unwrap_or(&dataset.dataset_id);
+    format!("{name}: blocks {}", show_block_ranges(&ranges))
+}
+
+fn why(chunk: &ChunkReport) -> String {
+    let blocks = show_block_range(&chunk.block_range.range());
+    let name = chunk.dataset_name.as_ref().unwrap_or(&chunk.dataset_id);
+    let mut text = format!("blocks {blocks} of {name}: {}", chunk.state);
+    if let Some(total) = chunk.bytes_total.filter(|_| chunk.bytes > 0) {
+        text = format!("{text}, {} of {}", show_bytes(chunk.bytes), show_bytes(total));
+    }
+    if let Some(error) = &chunk.last_error {
+        text = format!("{text}, {error}");
+    }
+    if let Some(next_try) = chunk.next_try_ms {
+        text = format!("{text} (next try in {})", show_duration(Duration::from_millis(next_try)));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_record_shows_in_a_plot_beside_a_million() {
+        let minutes = [vec![0; 5], vec![0, 1, 0, 0, 0], vec![100_000; 5], vec![200_000; 5]].concat();
+        assert_eq!(plot(&minutes), "·▁▄█");
+    }
+}

@@ -1,0 +1,113 @@
+//! The code and the next step for each condition of a stream. Pure.
+//!
+//! A named stream has no plan, and its commands take its name. So its advice differs from that for a log of `--log`.
+
+use streams::{Concern, Condition};
+
+use crate::health::trouble::Trouble;
+
+const TAKE_OVER: &str = "If the log was only moved, put it back. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
+
+impl From<Condition> for Trouble {
+    fn from(Condition { concern, what, stream, needs_take_over }: Condition) -> Trouble {
+        let (code, general) = general_advice(concern);
+        let own = stream.as_deref().and_then(|name| advice_for_stream(concern, name));
+        let advice = if needs_take_over { TAKE_OVER } else { own.as_deref().unwrap_or(general) };
+        Trouble { stream, ..Trouble::new(code, what, advice) }
+    }
+}
+
+fn general_advice(concern: Concern) -> (&'static str, &'static str) {
+    match concern {
+        Concern::LogAway => {
+            ("log_away", "Mount the disk, or put the directory back. The daemon then continues by itself.")
+        }
+        Concern::LogFailed => {
+            ("log_failed", "Remove the cause. After a fault of the disk, restart the daemon.")
+        }
+        Concern::LogFull => (
+            "log_full",
+            "Make room on the disk. No acknowledged record is lost, and appends then work again.",
+        ),
+        Concern::LogNotTrimmed => {
+            ("log_not_trimmed", "Remove the cause, such as another process that writes the log.")
+        }
+        Concern::SealerFailing => (
+            "job_failing",
+            "Remove the cause, and sealing continues by itself. If a record came late, `late = \"reject\"` in the plan sets it aside.",
+        ),
+        Concern::SealerStuck => (
+            "sealer_stuck",
+            "Check the store and the way to it. The records are safe in the log, and queries have them.",
+        ),
+        Concern::SealingHalted => (
+            "sealing_halted",
+            "Set late records aside with `late = \"reject\"` in the plan, or roll the log back.",
+        ),
+        Concern::RecordsUnsealed => {
+            ("records_unsealed", "Run `loghold seal --follow`, or add `[[seal]]` to the settings.")
+        }
+        Concern::RecordsRejected => (
+            "records_rejected",
+            "The table `_rejected` has them, each with its reason. Correct the plan or the producer.",
+        ),
+        Concern::TableFailing => (
+            "table_failing",
+            "`loghold store check URL` names what the store lacks, and `loghold seal --why` says whether the log fits it.",
+        ),
+        Concern::FilesMissing => (
+            "files_missing",
+            "Put them back from a backup, or give their rows up with `loghold store accept-loss URL`. `loghold store check URL` names all of them.",
+        ),
+        Concern::UpkeepFailing => (
+            "upkeep_failing",
+            "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, `loghold store accept-loss URL` gives it up.",
+        ),
+        Concern::ExpiryLate => (
+            "expiry_late",
+            "If the clock is right, run `loghold store accept-clock URL` with the URL of the table's store.",
+        ),
+        Concern::NamespaceLost => (
+            "namespace_lost",
+            "Send the producers to the other daemon. `loghold tail` still reads the records that were not sealed here.",
+        ),
+        Concern::RelayStuck => {
+            ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
+        }
+        Concern::ConsumerStuck => {
+            ("consumer_stuck", "Start the consumer again, or remove it with `loghold log consumers rm`.")
+        }
+    }
+}
+
+fn advice_for_stream(concern: Concern, name: &str) -> Option<String> {
+    // A name that begins with a dash would be taken for an option.
+    let name = if name.starts_with('-') { format!("-- {name}") } else { name.to_owned() };
+    let give_up = format!("`loghold stream accept-loss {name}`");
+    Some(match concern {
+        Concern::SealerFailing => {
+            format!(
+                "Remove the cause, and sealing continues by itself. The records are safe in the log. If the store has lost files, see {give_up}."
+            )
+        }
+        Concern::TableFailing => {
+            format!(
+                "Check that the store answers. If it has lost files, put them back from a backup, or give their rows up with {give_up}."
+            )
+        }
+        Concern::FilesMissing => {
+            format!("Put them back from a backup, or give their rows up with {give_up}.")
+        }
+        Concern::UpkeepFailing => {
+            format!(
+                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {give_up} gives it up."
+            )
+        }
+        Concern::ConsumerStuck => {
+            format!(
+                "Start the consumer again, or remove it with `loghold stream rm-consumer {name} CONSUMER`."
+            )
+        }
+        _ => return None,
+    })
+}

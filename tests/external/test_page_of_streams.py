@@ -1,0 +1,172 @@
+"""The web page of a daemon with streams, in a browser. `LOGHOLD_PICTURES` names a folder for pictures of it."""
+
+import json
+import os
+import shutil
+import signal
+import typing
+from collections.abc import Iterator
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from manual import Example, run
+from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
+from test_named_streams import sealed, send
+from test_page import ALONE
+
+PAGE = "http://127.0.0.1:9700/"
+MARKUP = "<img src=x onerror=document.title='taken'>`x`"
+NOT_IN_USE = ("#blocks", "#disks", "#traffic", "#cache", "#fleet", "#log", "#tables", "#jobs", "#troubles")
+
+
+@pytest.fixture
+def browser(idle: Daemon) -> Iterator[Browser]:
+    """Gives a browser in the daemon's network."""
+    expect.set_options(timeout=30_000)
+    with sync_playwright() as playwright:
+        started = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
+        yield started
+        faults = [str(error) for context in started.contexts for page in context.pages for error in page.page_errors()]
+        started.close()
+    assert faults == []
+
+
+def opened(browser: Browser, address: str = "", **options: typing.Any) -> Page:
+    page = browser.new_page(**options)
+    page.goto(PAGE + address)
+    return page
+
+
+def snippet(page: Page, section: str, tool: str) -> str:
+    page.locator(section).get_by_role("button", name=tool, exact=True).click()
+    return page.locator(f"{section} pre").inner_text() + "\n"
+
+
+def row_of(page: Page, section: str, number: int = 0) -> dict[str, str]:
+    """Returns the cells of a row by their headings."""
+    cells = page.locator(f"{section} tbody tr").nth(number).locator("td")
+    return dict(cells.evaluate_all("cells => cells.map(cell => [cell.dataset.heading, cell.textContent])"))
+
+
+def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Daemon, browser: Browser) -> None:
+    idle.serve()
+    page = opened(browser, permissions=["clipboard-read", "clipboard-write"])
+    expect(page.locator("#verdict")).to_have_text("All is well: no record has come yet")
+    assert [section for section in (*NOT_IN_USE, "#streams") if page.locator(section).is_visible()] == []
+    first = snippet(page, "#first", "curl")
+    page.get_by_role("button", name="Copy").click()
+    expect(page.get_by_role("button", name="Copied")).to_be_visible()
+    assert page.evaluate("navigator.clipboard.readText()") + "\n" == first
+    idle.post("orders", b'{"id":1,"total":"none","it\'s":true}')
+    idle.post("orders", b'{"it\'s":"maybe"}')
+    page.get_by_role("link", name="orders").click()
+    expect(page.locator("#findings strong")).to_have_text("1 value does not fit the column it_s, whose type is bool.")
+    idle.file("records.json", b'{"id":8}')
+    typed = [Example("sh", first), Example("sh", snippet(page, "#send", "A file")), Example("python", snippet(page, "#send", "Python"))]
+    typed.append(Example("sh", page.locator("#findings pre").inner_text() + "\n", "… it_s text (pinned) …"))
+    engines = {"Shell": "sh", "DuckDB": "sql", "Polars": "python", "PyIceberg": "python", "ClickHouse": "sql"}
+    run(idle, typed + [Example(language, snippet(page, "#read", tool), "…19.99…") for tool, language in engines.items()])
+    expect(page.locator("#verdict")).to_have_text("All is well: 5 rows in 1 stream")
+    expect(page.locator("#findings")).to_be_hidden()
+
+
+def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, browser: Browser) -> None:
+    idle.serve()
+    send(idle, "orders", *range(5000))
+    idle.ask("/v1/streams/orders/records?consumer=billing")
+    idle.ask("/v1/streams/orders/consumers/billing?position=4000", method="PUT")
+    page = opened(browser)
+    expect(page.locator("#verdict")).to_have_text("All is well: 5,000 rows in 1 stream")
+    row = row_of(page, "#streams")
+    assert (row["Rows"], row["Consumers"]) == ("5,000", "billing is 1,000 records behind") and row["To be sealed"].startswith("5,000 records, for ")
+    assert row["Last hour"] == "5,000 records came. The busiest minute had 83 a second."
+    assert [section for section in (*NOT_IN_USE, "#first") if page.locator(section).is_visible()] == []
+
+    page.get_by_role("link", name="orders").click()
+    idle.post("orders", json.dumps({"n": MARKUP, MARKUP: MARKUP, "user": {"id": 2**63 - 1}}).encode())
+    expect(page.locator("#newest tbody tr").first).to_contain_text("5001")
+    newest = row_of(page, "#newest")
+    assert (newest["n"], newest["user.id"], json.loads(newest["_rest"])["n"]) == ("null", str(2**63 - 1), MARKUP) and MARKUP in newest.values()
+    assert row_of(page, "#columns") == {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""}
+    assert row_of(page, "#consumers")["Still to read"] == "1,001 records"
+    assert page.locator("img").count() == 0 and page.title() == "Loghold"
+
+    idle.run("stream", "rm", "orders", "--yes")
+    expect(page.locator("#stream .soft")).to_have_text("There is no stream orders.")
+    expect(page.locator("#newest")).to_be_hidden()
+    page.go_back()
+    expect(page.locator("#first")).to_be_visible()
+
+
+def test_a_condition_names_its_stream_and_the_next_step_and_silence_is_noticed(idle: Daemon, browser: Browser) -> None:
+    idle.serve("--seal-after", "1ms")
+    for name in ("clicks", "orders"):
+        send(idle, name, 1)
+    sealed(idle)
+    page = opened(browser)
+    [file] = (path for path in idle.entries("data/store/default/orders") if path.suffix == ".parquet")
+    file.unlink()
+    # The table of a quiet stream is checked only once a minute.
+    send(idle, "orders", 2)
+    expect(page.locator("#troubles")).to_contain_text("Files of orders are not in its store")
+    expect(page.locator("#troubles code").first).to_have_text("loghold stream accept-loss orders")
+    expect(page.locator("#streams tbody tr").first).to_contain_text("orders needs care")
+    idle.run("stream", "accept-loss", "orders", "--yes")
+    expect(page.locator("#verdict")).to_have_text("All is well: 2 rows in 2 streams")
+
+    assert idle.process
+    idle.process.send_signal(signal.SIGSTOP)
+    expect(page.locator("#verdict")).to_contain_text("The daemon has been silent since")
+    idle.kill()
+    idle.serve()
+    send(idle, "clicks", 2)
+    expect(page.locator("#verdict")).to_have_text("All is well: 3 rows in 2 streams")
+    # The events still come, but the requests for the streams fail.
+    page.route("**/v1/streams?*", lambda route: route.abort())
+    expect(page.locator("#verdict")).to_have_text("The daemon does not answer about its streams")
+
+
+def test_one_of_many_streams_is_found_by_its_name(idle: Daemon, browser: Browser) -> None:
+    idle.serve()
+    for number in range(52):
+        send(idle, f"Web-{number}", number)
+    page = opened(browser)
+    expect(page.locator("#streams tbody tr")).to_have_count(50)
+    expect(page.locator("#streams .more")).to_contain_text("the other 2.")
+    page.get_by_role("searchbox").fill("web-9")
+    expect(page.locator("#streams a")).to_have_text(["Web-9"])
+
+
+def test_a_token_that_may_not_read_is_asked_for_again(idle: Daemon, browser: Browser) -> None:
+    sender, reader = "a" * 32, "b" * 32
+    idle.serve("--http-token", idle.file("tokens", f"{sender} append\n{reader} read\n".encode()))
+    page = opened(browser)
+    for token, said in (("c" * 32, ""), (sender, "The daemon does not know that token."), (reader, "That token may not read.")):
+        expect(page.locator("#lock p")).to_have_text(said)
+        page.get_by_role("textbox").fill(token)
+        page.get_by_role("button", name="Open").click()
+    expect(page.locator("#first pre")).to_contain_text("Bearer $LOGHOLD_HTTP_TOKEN")
+    assert reader not in page.content()
+
+
+def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, browser: Browser) -> None:
+    idle.serve("--seal-after", "1ms")
+    orders = [{"id": n, "total": n % 90 + 0.5, "customer": {"city": ["Oslo", "Lyon", "Pune"][n % 3]}, "items": [{"sku": f"a-{n % 7}"}]} for n in range(1, 5000)]
+    idle.post("orders", json.dumps([*orders, {"id": 5000, "total": "n/a"}]).encode())
+    idle.post("a-long-name-" * 12, json.dumps({"a_long_key_" * 5: "a long value " * 50}).encode())
+    idle.ask("/v1/streams/orders/records?consumer=billing")
+    sealed(idle)
+    for scheme, width in (("light", 1200), ("dark", 1200), ("light", 320), ("dark", 320)):
+        page = opened(browser, color_scheme=scheme, viewport={"width": width, "height": 800})
+        for view, last in (("", "#streams tbody"), ("#/streams/orders", "#newest tbody")):
+            page.goto(PAGE + view)
+            expect(page.locator(last)).to_be_visible()
+            found = Axe().run(page, options={"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]})
+            assert found.violations_count == 0, found.generate_report()
+            assert page.evaluate("document.documentElement.scrollWidth") <= width, "nothing is wider than the window"
+            if folder := os.environ.get("LOGHOLD_PICTURES"):
+                page.screenshot(path=f"{folder}/{'stream' if view else 'all'}-{scheme}-{width}.png", full_page=True)
+        assert page.page_errors() == []
+        page.close()

@@ -1,0 +1,80 @@
+"""`status`, `top`, the metrics and the newest rows show the same streams and tables as the page."""
+
+import json
+import typing
+
+from hold import until
+from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from streaming import Streaming, streaming  # noqa: F401 - a fixture
+from test_named_streams import STORE, machines, sealed, send
+
+
+def newest(daemon: Daemon, stream: str, limit: int) -> list[dict[str, typing.Any]]:
+    """Returns the cells that are not null, without the time."""
+    answer = daemon.ask(f"/v1/streams/{stream}/rows?limit={limit}")
+    rows = (zip(answer["columns"], row, strict=True) for row in answer["rows"])
+    return [{name: cell for name, cell in row if cell is not None and name != "_appended_at"} for row in rows]
+
+
+def test_status_and_metrics_show_the_streams_and_no_hold(daemon: Daemon) -> None:
+    assert "none yet" in daemon.run("status").stdout
+    daemon.post("orders", b'[{"n":1},{"n":2},{"n":"three"}]')
+    daemon.ask("/v1/streams/orders/records?consumer=billing")
+    assert daemon.ask("/v1/streams/orders")["misfits"] == 1
+    for way in ([], ["--server", "9700"], ["--data-dir", daemon.place / "data"]):
+        text = daemon.run("status", *way).stdout
+        assert "streams  1, with 3 rows\n" in text and "█" in text and "billing is 3 records behind" in text and "chunks" not in text
+        [row] = daemon.run("status", "-o", "json", *way).json()["streams"]
+        assert (row["rows"], sum(row["last_hour"]), row["misfits"], row["consumer_count"]) == (3, 3, 1, 1)
+    metrics = daemon.metrics()
+    assert [metrics[f"loghold_stream_{name}", "orders"] for name in ("rows", "records_total")] == [3, 3]
+    assert metrics["loghold_stream_consumer_lag", "orders", "billing"] == 3 and metrics["loghold_log_disk_free_bytes",] > 0
+    daemon.run("stream", "rm-consumer", "orders", "billing")
+    assert "billing" not in daemon.run("status").stdout
+    assert "no consumer billing" in daemon.run("stream", "rm-consumer", "orders", "billing", code=3).stderr
+
+
+def test_a_new_stream_never_says_that_its_first_record_is_sealed(daemon: Daemon) -> None:
+    for number in range(40):
+        send(daemon, f"s{number}", 1)
+        assert [row["unsealed"] for row in daemon.ask("/v1/streams")["streams"] if row["name"] == f"s{number}"] == [1]
+
+
+def test_top_says_when_the_daemon_is_gone_and_continues_when_it_is_back(idle: Daemon) -> None:
+    assert "no daemon answers" in idle.run("status", code=2).stderr
+    idle.serve()
+    top = idle.start("top", "--interval", "100ms", "-o", "jsonl")
+    assert top.stdout and top.stderr and json.loads(top.stdout.readline())["streams"] == []
+    idle.kill()
+    assert b"127.0.0.1:9700" in top.stderr.readline()
+    idle.serve()
+    send(idle, "orders", 1)
+    until(lambda: json.loads(top.stdout.readline())["streams"], "it shows the new stream")
+
+
+def test_status_shows_the_tables_of_a_plan(stream: Streaming) -> None:
+    stream.write_plan()
+    stream.serve()
+    stream.post({"n": 1}, {"n": 2}, {"n": "three"})
+    wanted = [{"table": "d._rejected", "rows": 1, "unsealed": 3}, {"table": "d.t", "rows": 2, "unsealed": 3}]
+    until(lambda: stream.hold.run("status", "-o", "json").json().get("tables") == wanted, "the tables have their rows")
+    assert "d.t: 2 rows" in stream.hold.run("status").stdout and stream.operator.ask("/v1/overview")["tables"] == wanted
+
+
+def test_the_newest_rows_are_those_of_the_table_wherever_they_are(idle: Daemon) -> None:
+    with machines(idle):
+        idle.serve(*STORE, "--seal-after", "1ms")
+        # A row group has 65,536 rows, so the last rows of this chunk are in two.
+        send(idle, "a", *range(65_538))
+        sealed(idle)
+        idle.kill()
+        idle.serve()
+        record = {"n": 0.5, "at": "2026-03-01T09:30:00", "user": {"tags": [{"k": "v"}]}, "text": "é" * 300}
+        idle.post("a", json.dumps(record).encode())
+        idle.post("a", b"no JSON\n", Content_Type="text/x-log")
+        second = {"_record": "65539", "n": "0.5", "at": record["at"], "user.tags": '[{"k":"v"}]', "text": "é" * 200 + "…"}
+        older = [{"_record": str(n + 1), "n": f"{n}.0"} for n in range(65_537, 65_533, -1)]
+        assert newest(idle, "a", 6) == [{"_record": "65540", "_raw": "no JSON"}, second, *older]
+        idle.run("stream", "erase", "a", "--yes", stdin=b"65540\n")
+        assert newest(idle, "a", 1) == [second] and newest(idle, "a", 0) == []
+        assert idle.ask("/v1/streams/a/rows?limit=101", 400)["code"] == "invalid"
