@@ -13,7 +13,7 @@ import tempfile
 import zipfile
 
 ROOT = pathlib.Path(__file__).parents[1]
-SUMMARY = "Tables for SQL engines: from a log while it is written, and from buckets that stay close and fast"
+SUMMARY = "Takes events, and shows them to SQL engines at once as Iceberg tables"
 SHELLS = {
     "bash": "usr/share/bash-completion/completions/loghold",
     "zsh": "usr/share/zsh/vendor-completions/_loghold",

@@ -1,4 +1,4 @@
-"""Runs engines as their users do. Each reads from an S3 endpoint, with the settings of `docs/serving.md`."""
+"""Runs engines as their users do. Each reads from an S3 endpoint, with the settings of `docs/bucket-copy.md`."""
 
 import contextlib
 import json

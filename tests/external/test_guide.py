@@ -1,87 +1,67 @@
-"""Runs the commands of the guide, of the README and of `cargo demo`, as a reader types them.
+"""Runs the examples of the README, of the manual and of `cargo demo`, as a reader types them."""
 
-A fence of `text` right after a fence of `sh` is what the commands print. In it, `…` stands for any text.
-"""
-
-import pathlib
+import io
 import re
 import shutil
 import subprocess
-import sys
+import tomllib
+from collections.abc import Iterator
 
+import pyarrow
+import pyarrow.parquet
 import pytest
 
 from hold import environment
+from manual import ROOT, Example, examples, is_like, run
+from servers import Moto
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 
-ROOT = pathlib.Path(__file__).parents[2]
-FENCES = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.DOTALL | re.MULTILINE)
-NEXT_FENCE = "<<< the next fence >>>"
-
-# A reader who has started a daemon waits until it has printed that it runs, and at the end waits until it has stopped.
-READER = """
-trap 'kill $(jobs -p) 2> /dev/null || true; wait' EXIT
-daemons=0
-await_daemon() {
-    daemons=$((daemons + 1))
-    until [ "$(grep -c '\\^C stops' "$PRINTED")" = $daemons ]; do kill -0 $!; sleep 0.02; done
-}
-"""
+PAGES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/*.md") if examples(str(page)))
 
 
-def fences(page: str) -> list[tuple[str, str]]:
-    """Returns the commands of a page, each with the output that it promises."""
-    return FENCES.findall((ROOT / page).read_text())
+@pytest.fixture
+def bucket(idle: Daemon) -> Iterator[None]:
+    """Gives the reader the bucket `my-bucket` with one file of three rows, and its credentials."""
+    server, file = Moto(), io.BytesIO()
+    try:
+        pyarrow.parquet.write_table(pyarrow.table({"n": [1, 2, 3]}), file)
+        server.client().create_bucket(Bucket="my-bucket")
+        server.put("my-bucket", "logs/a.parquet", file.getvalue())
+        idle.environment |= {name.replace("ENDPOINT", "ENDPOINT_URL"): value for name, value in server.variables().items()}
+        yield
+    finally:
+        # All servers of a process share their objects.
+        for item in server.client().list_objects_v2(Bucket="my-bucket").get("Contents", []):
+            server.client().delete_object(Bucket="my-bucket", Key=item["Key"])
+        server.close()
 
 
-def programs(reader: Daemon) -> dict[str, str]:
-    """Returns an environment with the program, DuckDB and Python on the PATH."""
-    reader.give_extensions()
-    # curl shows its progress only because its output is no terminal.
-    reader.file("home/.curlrc", b"silent\nshow-error\n")
-    folder = reader.place / "bin"
-    folder.mkdir()
-    (folder / "loghold").symlink_to(reader.binary)
-    path = f"{folder}:{pathlib.Path(sys.executable).parent}:{reader.environment['PATH']}"
-    return reader.environment | {"PATH": path, "AWS_EC2_METADATA_DISABLED": "true"}
+@pytest.mark.parametrize("page", PAGES)
+def test_the_examples_of_a_page_print_what_it_shows(idle: Daemon, page: str, request: pytest.FixtureRequest) -> None:
+    typed = examples(page)
+    assert len(PAGES) > 12 and any(example.promised for example in typed)
+    if any("my-bucket" in example.code for example in typed):
+        request.getfixturevalue("bucket")
+    run(idle, typed)
 
 
-def run(reader: Daemon, typed: list[tuple[str, str]]) -> list[str]:
-    """Runs the fences in one shell, and checks their output. Returns what each has printed."""
-    script = READER + f"echo '{NEXT_FENCE}'\n".join(commands.replace(" &\n", " &\nawait_daemon\n") for commands, _ in typed)
-    printed = reader.place / "printed"
-    variables = programs(reader) | {"PRINTED": str(printed)}
-    words: list[str | pathlib.Path] = ["bash", "-euo", "pipefail", reader.file("typed.sh", script.encode())]
-    with printed.open("a") as output:
-        done = subprocess.run(words, cwd=reader.place, env=variables, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=120, check=False)
-    assert done.returncode == 0, printed.read_text()
-    outputs = printed.read_text().split(f"{NEXT_FENCE}\n")
-    for (_, promised), output_of_fence in zip(typed, outputs, strict=True):
-        assert not promised or is_like(promised, output_of_fence), output_of_fence
-    return outputs
+@pytest.mark.usefixtures("bucket")
+def test_the_readme_begins_like_the_guide_and_its_bucket_is_read_through_the_daemon(idle: Daemon) -> None:
+    first, of_bucket = examples("README.md")
+    make_file, same, *_ = examples("docs/guide.md")
+    assert first == same and first.promised
+    query, *_ = examples("docs/bucket-copy.md", "python")
+    kept = Example("sh", "ls cache/.objects | grep -c '^[0-9a-f]*$'\n", "1")
+    run(idle, [make_file, first, Example("sh", "kill %1 && wait\n"), of_bucket, query, kept])
 
 
-def is_like(promised: str, printed: str) -> bool:
-    """White space does not count, because curl does not end its line."""
-    pattern = ".*".join(map(re.escape, "".join(promised.split()).split("…")))
-    return re.fullmatch(pattern, "".join(printed.split())) is not None
-
-
-def test_the_guide_leads_from_nothing_to_a_query(idle: Daemon) -> None:
-    typed = fences("docs/guide.md")
-    assert (len(typed), sum(bool(promised) for _, promised in typed)) == (14, 6)
-    outputs = run(idle, typed)
-    counts = re.findall(r"│ (s\d) +│ +(\d+) │", "".join(outputs))
-    assert counts == 2 * [("s0", "334"), ("s1", "333"), ("s2", "333")], outputs
-    assert re.search(r"│ +1000 +│", outputs[-1]), outputs
-
-
-def test_the_readme_begins_with_the_first_commands_of_the_guide(idle: Daemon) -> None:
-    # The other commands of the README build and install.
-    first, _ = fences("README.md")
-    make_file, same, *_ = fences("docs/guide.md")
-    assert first == same and first[1]
-    run(idle, [make_file, first])
+def test_each_file_of_settings_in_the_manual_is_one(idle: Daemon) -> None:
+    fences = [text for page in ROOT.glob("docs/*.md") for text in re.findall(r"^```toml\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)]
+    files = [text for text in fences if tomllib.loads(text).keys() & {"seal", "apply"}]
+    assert len(files) == 2
+    for text in files:
+        shown = idle.run("config", "show", "-o", "json", "--config", idle.file("loghold.toml", text.encode())).json()
+        assert tomllib.loads(text).keys() <= {setting["name"] for setting in shown}
 
 
 @pytest.mark.parametrize("engine", ["duckdb", "none"])

@@ -33,7 +33,7 @@ def test_the_debian_package_runs_a_hold_from_a_clean_root(binary, place):
     settings = (clean / "etc/loghold/loghold.toml").read_text().replace("/var/lib/loghold", str(place / "data")).replace("9700", "0")
     (place / "loghold.toml").write_text(settings)
     serving = Serving(Hold(installed, place / "data"), None, "--config", str(place / "loghold.toml"))
-    assert serving.told["http"]
+    assert serving.told["http"] and (place / "data-streams/streams").is_dir()
     assert serving.stop().code == 0
     for page in ("loghold.1.gz", "loghold-serve.1.gz"):
         assert (clean / "usr/share/man/man1" / page).stat().st_size > 500

@@ -13,6 +13,10 @@ import tomllib
 
 import pytest
 
+from hold import number_of
+from manual import examples
+from origin import Origin
+
 ROOT = pathlib.Path(__file__).parents[2]
 
 MANIFEST = """
@@ -58,6 +62,20 @@ def test_the_program_that_git_installs_runs(target, place):
     assert "8. the hold is closed and opened again" in done.stdout, done
 
 
+def test_the_readmes_commands_work_in_a_fresh_clone(place: pathlib.Path) -> None:
+    """The third one is the command that runs these tests."""
+    demo, tests, install = re.findall(r"^(cargo [^#\n]*?) *(?:#|$)", (ROOT / "README.md").read_text(), re.MULTILINE)
+    assert f"exec {tests} " in (ROOT / ".ci/run").read_text()
+    subprocess.run(["git", "clone", "--quiet", ROOT, place / "clone"], check=True)
+    assert "appended 3 records to clicks" in cargo(place / "target", place / "clone", *demo.split()[1:])
+    cargo(place / "target", place / "clone", *install.split()[1:], "--root", str(place))
+    assert subprocess.check_output([place / "bin/loghold", "--version"], text=True).startswith("loghold ")
+
+
+# It builds everything twice, so only `cargo xtask prove` runs it.
+test_the_readmes_commands_work_in_a_fresh_clone.__test__ = number_of("LOGHOLD_FRESH_CLONES", 0) > 0
+
+
 def unpacked(place: pathlib.Path) -> dict[str, pathlib.Path]:
     """Packages all crates that can be published, and returns the directories that they unpack to."""
     packed = place / "packed"
@@ -89,7 +107,7 @@ def test_each_package_can_be_published(place: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("way", ["packages", "git"])
-def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target: pathlib.Path, place: pathlib.Path, way: str) -> None:
+def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target: pathlib.Path, place: pathlib.Path, origin: Origin, way: str) -> None:
     if way == "git":
         if not (ROOT / ".git").exists():
             pytest.skip("this is no clone")
@@ -103,8 +121,15 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
     (place / "src/bin").mkdir(parents=True)
     (place / "Cargo.toml").write_text(manifest)
     shutil.copy(ROOT / "Cargo.lock", place)
-    [program] = [code for code in re.findall(r"^```rust,no_run\n(.*?)^```$", (ROOT / "README.md").read_text(), re.DOTALL | re.MULTILINE) if "rtrans::" in code]
-    (place / "src/bin/readme.rs").write_text(program.replace("Ok(())", 'println!("{}", log.consumers()?[0].lag); Ok(())'))
+    of_log, of_hold = examples("README.md", "rust,no_run")
+    (place / "src/bin/readme.rs").write_text(of_log.code.replace("Ok(())", 'println!("{}", log.consumers()?[0].lag); Ok(())'))
+    # The README's address is only an example, so a server of this machine takes its place.
+    local = '{ let mut options = Options::new("readme-hold"); options.network = data_manager::options::Network::Private; options }'
+    code = of_hold.code.replace("https://example.com/0/logs.parquet", origin.put("logs.parquet", b"PAR1"))
+    (place / "src/bin/readme_hold.rs").write_text(code.replace('Options::new("hold")', local))
+    for page in ("embed-log", "embed-hold"):
+        [program] = examples(f"docs/{page}.md", "rust,no_run")
+        (place / f"src/bin/{page}.rs").write_text(program.code)
     for example in EXAMPLES:
         shutil.copy(ROOT / "crates" / example, place / "src/bin")
     cargo(target, place, "build", "--quiet", "--bins")
@@ -116,6 +141,11 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
 
     assert run(target / "debug/readme") == "0\n"
     assert run(target / "debug/readme") == "0\n", "it goes on where it was"
+    assert (place / run(target / "debug/readme_hold").strip() / "logs.parquet").read_bytes() == b"PAR1"
+    shutil.rmtree(place / "orders")
+    run(target / "debug/embed-log")
+    for page in ("embed-log", "embed-hold"):
+        assert f"```text\n{run(target / 'debug' / page)}```" in (ROOT / f"docs/{page}.md").read_text()
     for example, (result, file, first) in EXAMPLES.items():
         name = pathlib.Path(example).stem
         assert run(target / "debug" / name, place / name) == f"{result} after 0 restarts\n"

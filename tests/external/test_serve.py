@@ -4,7 +4,6 @@ is disturbed by changes."""
 import http.client
 import json
 import pathlib
-import re
 import signal
 import socket
 import ssl
@@ -20,7 +19,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from engines import Engines, client, of_duckdb
+from engines import Engines, client
 from hold import Hold, descriptor, environment, until, write_descriptors
 from log_program import LogProgram
 
@@ -170,27 +169,6 @@ def test_pages_of_a_list_go_on_where_the_one_before_has_ended(serve, place):
     folders = stored.list_objects_v2(Bucket="here", Delimiter="/")["CommonPrefixes"]
     assert [folder["Prefix"] for folder in folders] == ["a/", "b/"]
     assert stored.list_objects_v2(Bucket="here", Prefix="b/0")["KeyCount"] == 5
-
-
-def test_the_settings_of_each_engine_are_those_of_the_page(binary, serve, place):
-    rows, _ = write_rows(place / "files/logs/a.parquet", 0)
-    address = serve(None, "--bucket", f"data={place}/files").address
-    page = (pathlib.Path(__file__).parents[2] / "docs/serving.md").read_text().replace("127.0.0.1:9000", address)
-    blocks = re.findall(r"^```(\w+)\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    [settings] = [text for kind, text in blocks if kind == "sh" and "export" in text]
-    # One example reads the catalog, and has a test of its own.
-    programs = [text for kind, text in blocks if kind == "python" and "load_catalog" not in text]
-    assert len(programs) == 3
-    for program in programs:
-        words = ["bash", "-c", f'{settings}exec "$0" -c "$1"', sys.executable, program]
-        done = subprocess.run(words, env=environment(), capture_output=True, text=True, timeout=60, check=False)
-        assert done.stdout == f"{rows}\n", done
-    [settings] = [text for kind, text in blocks if kind == "toml"]
-    (place / "loghold.toml").write_text(settings)
-    shown = Hold(binary, place / "none").run("config", "show", "-o", "json", "--config", str(place / "loghold.toml")).json()
-    assert {"bucket", "cache-size", "apply", "seal"} <= {setting["name"] for setting in shown}
-    [sql] = [text for kind, text in blocks if kind == "sql" and "ATTACH" not in text]
-    assert of_duckdb(address, [query for query in sql.split(";") if query.strip()])[-1] == [rows]
 
 
 def test_rclone_copies_what_is_served(serve, place):

@@ -186,6 +186,11 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_BUILT_STORES", "1")],
     },
     Part {
+        name: "the README in a fresh clone",
+        tests: Tests::External("test_packages.py::test_the_readmes_commands_work_in_a_fresh_clone"),
+        variables: &[("LOGHOLD_FRESH_CLONES", "1")],
+    },
+    Part {
         name: TRINO,
         tests: Tests::External("test_trino.py"),
         variables: &[("LOGHOLD_TRINO_ROUNDS", "30")],

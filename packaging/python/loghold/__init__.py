@@ -2,18 +2,18 @@
 
     import loghold
 
-    hold = loghold.Hold()                                   # http://127.0.0.1:9700, or LOGHOLD_HTTP
-    orders = hold.stream("orders")
+    daemon = loghold.Client()                               # http://127.0.0.1:9700, or LOGHOLD_HTTP
+    orders = daemon.stream("orders")
     orders.append({"id": 7, "total": 19.99})                # the first append makes the stream and its table
     print(orders.frame())                                   # a frame of Polars, with the record already in it
 
-    with hold.scan("blocks", 5000, 15000, table="logs") as logs:
+    with daemon.scan("blocks", 5000, 15000, table="logs") as logs:
         print(logs.select("address").unique().collect())    # a lazy frame of Polars; a lease holds its files
 
-    hold.append(b'{"number": 7}')                           # durable when it returns
-    for record in hold.follow("backend"):                   # continues after a restart of the server
+    daemon.append(b'{"number": 7}')                         # durable when it returns
+    for record in daemon.follow("backend"):                 # continues after a restart of the server
         print(record.id, record.data)
-        hold.commit("backend", record.id)
+        daemon.commit("backend", record.id)
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 if typing.TYPE_CHECKING:
     import polars
 
-__all__ = ["Hold", "Problem", "Record", "Stream"]
+__all__ = ["Client", "Hold", "Problem", "Record", "Stream"]
 
 T = typing.TypeVar("T")
 
@@ -93,8 +93,8 @@ def _token_in(file: str | None) -> str | None:
     return min(tokens, key=lambda words: len(words) > 1 and "administer" not in words[1])[0] if tokens else None
 
 
-class Hold:
-    """A hold, and the log that it offers. Each call has a connection of its own, so that threads may share it."""
+class Client:
+    """A daemon, with its streams, its hold and its single log. Each call has a connection of its own, so that threads may share it."""
 
     def __init__(self, address: str | None = None, token: str | None = None, timeout: float = 60) -> None:
         url = address or os.environ.get("LOGHOLD_HTTP", ADDRESS)
@@ -252,12 +252,16 @@ class Hold:
         return contextlib.closing(answer)
 
 
-class Stream:
-    """A stream of `loghold serve DIR`, and its table. `Hold.stream` returns it."""
+# The released name of the client.
+Hold = Client
 
-    def __init__(self, hold: Hold, name: str) -> None:
+
+class Stream:
+    """A stream of `loghold serve DIR`, and its table. `Client.stream` returns it."""
+
+    def __init__(self, client: Client, name: str) -> None:
         self.name = name
-        self._hold, self._path = hold, f"streams/{urllib.parse.quote(name, safe='')}"
+        self._client, self._path = client, f"streams/{urllib.parse.quote(name, safe='')}"
 
     def append(self, *records: Mapping[str, object] | bytes) -> int:
         """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server is busy.
@@ -286,17 +290,17 @@ class Stream:
 
         If the server has `--keys`, `key` or LOGHOLD_CATALOG_KEY is "ACCESS_KEY:SECRET".
         """
-        listing, key = self._hold._json("GET", "streams", {}), key or os.environ.get("LOGHOLD_CATALOG_KEY")
+        listing, key = self._client._json("GET", "streams", {}), key or os.environ.get("LOGHOLD_CATALOG_KEY")
         if listing["needs_key"] and not key:
             raise ValueError("the catalog needs one of the daemon's --keys: give ACCESS_KEY:SECRET as `key`, or in LOGHOLD_CATALOG_KEY")
         import polars
         from pyiceberg.catalog.rest import RestCatalog
 
-        name = self._hold._json("GET", self._path, {})["table"]
+        name = self._client._json("GET", self._path, {})["table"]
         engines = urllib.parse.urlsplit(listing["engines"])
         if engines.hostname in ("0.0.0.0", "::"):
             # The catalog listens on all addresses of the server's machine.
-            host = self._hold._url.hostname or ""
+            host = self._client._url.hostname or ""
             engines = engines._replace(netloc=f"[{host}]:{engines.port}" if ":" in host else f"{host}:{engines.port}")
         uri = engines.geturl().rstrip("/")
         access = {"credential": key, "oauth2-server-uri": f"{uri}/v1/oauth/tokens"} if key else {}
@@ -309,10 +313,10 @@ class Stream:
 
     def _send(self, frames: bytes) -> int:
         headers = {"Idempotency-Key": uuid.uuid4().hex, "Content-Type": "application/x-loghold-records"}
-        ends, is_first = time.monotonic() + self._hold._timeout, True
+        ends, is_first = time.monotonic() + self._client._timeout, True
         while True:
             try:
-                return int(self._hold._json("POST", f"{self._path}/records", {}, frames, headers)["first"])
+                return int(self._client._json("POST", f"{self._path}/records", {}, frames, headers)["first"])
             except (OSError, http.client.HTTPException, Problem) as error:
                 is_busy = isinstance(error, Problem) and error.status == http.HTTPStatus.SERVICE_UNAVAILABLE
                 # A wrong address is reported at once.
