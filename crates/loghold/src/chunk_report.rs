@@ -1,7 +1,6 @@
 //! The report on a chunk: one shape for all JSON output, and the words for its state.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use data_manager::data_chunk::hex_id;
 use data_manager::status::{ChunkState, ChunkStatus, FailureKind};
