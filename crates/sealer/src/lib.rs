@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`Plan`] | what to seal, where chunks end, and where to store them |
 //! | [`Shape`], [`Pin`] | the columns of a table that shapes itself, and a type that a person chose |
+//! | [`Envelope`] | a record with a key, headers and a time besides its value |
 //! | [`Proposal`] | the plan to begin with |
 //! | [`Sealer`] | the loop that seals, one [`Step`] at a time |
 //! | [`AsyncSealer`] | the same for async programs |
@@ -110,5 +111,6 @@ pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{Kind, Pin, Shape, ShapedColumn};
 pub use values::column::{Column, ColumnKind, Decimal};
+pub use values::envelope::Envelope;
 pub use values::json_path::JsonPath;
 pub use values::time_text::{time_of_text, time_text};

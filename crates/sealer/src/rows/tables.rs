@@ -16,6 +16,7 @@ use crate::rows::untaken::TableSet;
 use crate::rows::walk::{Document, Placed};
 use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
+use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::json_path::Keys;
 use crate::values::value::{Cell, shown};
@@ -140,7 +141,7 @@ impl<'a> Tables<'a> {
             return None;
         }
         // The document does not tell null from a missing key. This is rare, so the record may be parsed again.
-        let whole = Json::parse(row.record.bytes).ok()?;
+        let whole = Json::parse(Envelope::value_of(row.record.type_no, row.record.bytes)).ok()?;
         if typed().flat_map(|(table, _)| table.column_places()).any(|place| place.is_in(&whole)) {
             return None;
         }

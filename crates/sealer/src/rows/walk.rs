@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use chunk_store::Halt;
-use rtrans::TransId;
+use rtrans::{TransId, TypeNo};
 
 use crate::plan::{Late, Numbering, Parent, Plan, Table};
 use crate::shape::Shape;
+use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys};
 use crate::values::value::{shown, whole};
@@ -51,7 +52,11 @@ pub(crate) struct Placed {
 
 /// Parses a payload with these keys, if the plan reads it.
 pub(crate) fn document<'a>(plan: &Plan, keys: &'a Keys, type_no: u32, bytes: &'a [u8]) -> Document<'a> {
-    if plan.reads_json(type_no) { parse(bytes, keys) } else { Ok(Json::Null) }
+    if plan.reads_json(type_no) {
+        parse(Envelope::value_of(TypeNo(type_no), bytes), keys)
+    } else {
+        Ok(Json::Null)
+    }
 }
 
 /// Parses a payload only if a walk needs it, and not just to fill columns.
@@ -61,7 +66,11 @@ pub(crate) fn document_to_walk<'a>(
     type_no: u32,
     bytes: &'a [u8],
 ) -> Document<'a> {
-    if plan.walks_json(type_no) { parse(bytes, keys) } else { Ok(Json::Null) }
+    if plan.walks_json(type_no) {
+        parse(Envelope::value_of(TypeNo(type_no), bytes), keys)
+    } else {
+        Ok(Json::Null)
+    }
 }
 
 /// Returns the keys that a walk reads.

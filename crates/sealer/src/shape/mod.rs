@@ -15,6 +15,7 @@ mod rebuild;
 mod report;
 mod rows;
 mod schema;
+mod sent;
 #[cfg(test)]
 mod tests;
 mod time;

@@ -1,12 +1,13 @@
 //! What a key says: whether it can name a column, under which name, and whether its values are times or ids.
 
 /// The columns that are not the user's, also those that are kept free for later, and those that engines add.
-const TAKEN_AT_TOP: [&str; 16] = [
+const TAKEN_AT_TOP: [&str; 17] = [
     "_record",
     "_appended_at",
     "_key",
     "_headers",
     "_sent_at",
+    "_tombstone",
     "_rest",
     "_exact",
     "_raw",

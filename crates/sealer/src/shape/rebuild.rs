@@ -14,9 +14,11 @@ use crate::shape::arrays::conform;
 use crate::shape::document::{quoted, text_of};
 use crate::shape::kind::Kind;
 use crate::shape::number::decimal_text;
-use crate::shape::schema::{APPENDED_AT, EXACT, RAW, RECORD, REST, TYPE};
+use crate::shape::schema::{APPENDED_AT, EXACT, HEADERS, KEY, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE};
+use crate::shape::sent;
 use crate::shape::time::{Form, MICROS_IN_DAY};
 use crate::shape::tree::{Node, Shape};
+use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
 /// Rows with the columns of a shape.
@@ -69,9 +71,22 @@ impl<'s> Rebuilder<'s> {
             }
             .into_bytes()
         };
+        // Exactly the rows of envelopes say whether they are tombstones.
+        let (type_no, bytes) = match cell(TOMBSTONE).map(|marks| marks.as_boolean().value(row)) {
+            Some(is_tombstone) => {
+                let text = |name| cell(name).map(|texts| texts.as_string::<i32>().value(row));
+                let sent_at =
+                    cell(SENT_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+                (
+                    Envelope::TYPE,
+                    sent::rebuilt((!is_tombstone).then_some(&bytes), text(KEY), text(HEADERS), sent_at)?,
+                )
+            }
+            None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
+        };
         Some(Record {
             id: TransId::new(long(RECORD)?.try_into().ok()?)?,
-            type_no: TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?),
+            type_no,
             appended_at: micros
                 .and_then(|micros| UNIX_EPOCH.checked_add(Duration::from_micros(micros.try_into().ok()?))),
             bytes,

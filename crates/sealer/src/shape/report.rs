@@ -63,7 +63,7 @@ impl Shape {
         fn below(node: &Node) -> u64 {
             node.tally.misfits.times + node.tally.refused.times + node.fields.iter().map(below).sum::<u64>()
         }
-        self.unread.times + below(&self.root)
+        self.unread.times + self.framed.times + below(&self.root)
     }
 
     /// Returns a sentence for each kind of records and keys that have no column, and for each pin without one.
@@ -90,6 +90,8 @@ impl Shape {
         };
         let mut notes = Vec::new();
         notes.extend(said(self.unread, "record", "could not be read as JSON, and went into _raw"));
+        let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of plain JSON";
+        notes.extend(said(self.framed, "value", framed));
         notes.extend(said(self.root.tally.misfits, "record", "had no object, and went into _rest"));
         notes.extend(refused("", &self.root));
         let mut unused: Vec<_> = self.pins.iter().collect();

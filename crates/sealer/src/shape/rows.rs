@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use arrow_array::{ArrayRef, RecordBatch, make_array};
 use arrow_schema::{ArrowError, DataType, Field};
-use rtrans::RecordRef;
+use rtrans::{RecordRef, TypeNo};
 
 use crate::shape::arrays::converted;
 use crate::shape::cell::first_kind;
@@ -15,8 +15,10 @@ use crate::shape::kind::Kind;
 use crate::shape::names::{is_data, new_name};
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::schema::View;
+use crate::shape::sent;
 use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
+use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
@@ -35,8 +37,10 @@ pub(crate) struct Rows {
     shape: Shape,
     leaves: usize,
     root: Slot,
-    /// In the order of [`Shape::system_fields`].
-    system: [Cells; 6],
+    /// The system columns that every table has, in the order of [`Shape::system_fields`], and those that only some have.
+    system: [Cells; 5],
+    types: Cells,
+    sent: [Cells; 4],
     len: usize,
     bytes: usize,
     objects: usize,
@@ -81,7 +85,8 @@ struct Notes<'a> {
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
-        Rows { shape, leaves, root, system: Default::default(), len: 0, bytes: 0, objects: 0 }
+        let (system, types, sent) = Default::default();
+        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0 }
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -89,10 +94,13 @@ impl Rows {
     }
 
     pub(crate) fn add(&mut self, record: RecordRef<'_>) {
-        let Shape { changes, last_id, pins, has_types, unread, root, .. } = &mut self.shape;
+        let envelope = Envelope::read(record.type_no, record.bytes);
+        let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
+        self.add_optional_cells(record.type_no, envelope.as_ref());
+        let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
         let (id, leaves) = (record.id.get(), &mut self.leaves);
         let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX };
-        let (notes, is_odd) = match parse(record.bytes) {
+        let (notes, is_odd) = match value.and_then(parse) {
             Some((Json::Map(all), is_odd)) => {
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd)
             }
@@ -100,16 +108,15 @@ impl Rows {
                 root.tally.misfits.add(id);
                 (Notes { rest: Some(other), exact: None }, is_odd)
             }
+            None if value.is_none() => (Notes::default(), false),
             None => {
-                unread.add(id);
+                // The frame is a zero byte, and then the id of the schema in four bytes.
+                let is_framed = envelope.is_some() && matches!(value, Some([0, _, _, _, _, ..]));
+                if is_framed { framed } else { unread }.add(id);
                 (Notes::default(), true)
             }
         };
         self.objects += OBJECTS_MAX - fold.objects_left;
-        let type_no = Some(record.type_no.0).filter(|type_no| *type_no != 0);
-        if type_no.is_some() && !*has_types {
-            (*has_types, *changes) = (true, *changes + 1);
-        }
         let micros = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
         let cells = [
@@ -119,14 +126,35 @@ impl Rows {
                 .map(|micros| Cell::Whole(micros.into())),
             notes.rest.map(text),
             notes.exact.map(text),
-            is_odd.then_some(Cell::Bytes(Cow::Borrowed(record.bytes))),
-            type_no.map(|type_no| Cell::Whole(type_no.into())),
+            value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value))),
         ];
         for (column, cell) in self.system.iter_mut().zip(&cells) {
             column.push(cell.as_ref().unwrap_or(&Cell::Null));
         }
         self.len += 1;
         self.bytes += record.bytes.len();
+    }
+
+    /// Fills the system columns that a table only gets with the first record that needs them.
+    fn add_optional_cells(&mut self, TypeNo(type_no): TypeNo, envelope: Option<&Envelope<'_>>) {
+        let put = |column: &mut Cells, cell: &Cell<'_>| {
+            column.fill_up(self.len);
+            column.push(cell);
+        };
+        let has_columns = if let Some(envelope) = envelope {
+            for (column, cell) in self.sent.iter_mut().zip(sent::cells(envelope)) {
+                if let Some(cell) = &cell {
+                    put(column, cell);
+                }
+            }
+            &mut self.shape.has_envelopes
+        } else if type_no != 0 {
+            put(&mut self.types, &Cell::Whole(type_no.into()));
+            &mut self.shape.has_types
+        } else {
+            return;
+        };
+        self.shape.changes += u32::from(!std::mem::replace(has_columns, true));
     }
 
     /// Returns whether the rows should be taken. That depends on the records alone.
@@ -139,7 +167,14 @@ impl Rows {
     /// Takes the rows out, with the columns that a file has under the present shape.
     pub(crate) fn take(&mut self) -> Result<RecordBatch, ArrowError> {
         let mut columns = Vec::new();
-        for (field, mut cells) in self.shape.system_fields().iter().zip(std::mem::take(&mut self.system)) {
+        let (types, sent) = (
+            self.shape.has_types.then_some(&mut self.types),
+            self.shape.has_envelopes.then_some(&mut self.sent),
+        );
+        let system =
+            self.system.iter_mut().chain(types).chain(sent.into_iter().flatten()).map(std::mem::take);
+        for (field, mut cells) in self.shape.system_fields().iter().zip(system) {
+            cells.fill_up(self.len);
             columns.push(make_array(cells.take(field.data_type())?));
         }
         let root = &self.shape.root;

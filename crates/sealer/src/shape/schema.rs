@@ -14,6 +14,10 @@ use crate::values::column::timestamp;
 pub(crate) const RECORD: &str = "_record";
 pub(super) const APPENDED_AT: &str = "_appended_at";
 pub(super) const TYPE: &str = "_type";
+pub(super) const KEY: &str = "_key";
+pub(super) const HEADERS: &str = "_headers";
+pub(super) const SENT_AT: &str = "_sent_at";
+pub(super) const TOMBSTONE: &str = "_tombstone";
 pub(super) const REST: &str = "_rest";
 pub(super) const EXACT: &str = "_exact";
 pub(super) const RAW: &str = "_raw";
@@ -55,6 +59,14 @@ impl Shape {
             numbered(RAW, DataType::Binary, 8),
         ];
         fields.extend(self.has_types.then(|| numbered(TYPE, DataType::Int64, 9)));
+        if self.has_envelopes {
+            fields.extend([
+                numbered(KEY, DataType::Utf8, 3),
+                numbered(HEADERS, DataType::Utf8, 4),
+                numbered(SENT_AT, timestamp(TimeUnit::Microsecond), 5),
+                numbered(TOMBSTONE, DataType::Boolean, 10),
+            ]);
+        }
         fields
     }
 }

@@ -6,6 +6,7 @@ use rtrans::{RecordRef, TransId, TypeNo};
 
 use super::*;
 use crate::shape::document::parse;
+use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
 /// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
@@ -237,4 +238,36 @@ fn a_path_reads_as_it_is_written() {
     {
         assert!(Pin::new(path, kind).is_err(), "{path} {kind}");
     }
+}
+
+#[test]
+fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
+    let headers = vec![(&b"h"[..], Some(&b"\"1"[..])), (b"\xff", None), (b"h", Some(b"\0"))];
+    let envelopes = [
+        Envelope { value: Some(br#"{"a":1}"#), key: Some(b"k"), headers, sent_at_ms: Some(5) },
+        Envelope { key: Some(b"\0\x07"), ..Envelope::default() },
+        Envelope { value: Some(b""), key: Some(b""), ..Envelope::default() },
+        Envelope { value: Some(b"\0\0\0\0\x01avro"), ..Envelope::default() },
+    ];
+    let mut records = vec![(TypeNo(0), br#"{"a":0}"#.to_vec()), (TypeNo(7), b"{}".to_vec())];
+    for envelope in &envelopes {
+        let mut bytes = Vec::new();
+        envelope.write(&mut bytes);
+        records.insert(records.len() - 1, (Envelope::TYPE, bytes));
+    }
+    let mut rows = Rows::new(Shape::new(&[]));
+    for (id, (type_no, bytes)) in (1..).zip(&records) {
+        rows.add(RecordRef { id: TransId::new(id).unwrap(), type_no: *type_no, appended_at: None, bytes });
+    }
+    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    assert_eq!(texts(&rows, "_key"), [None, Some("k"), Some("\\x0007"), Some(""), None, None]);
+    assert_eq!(texts(&rows, "_headers")[1], Some(r#"{"h":"\"1","\\xff":null,"h":"\\x00"}"#));
+    assert_eq!((types(&shape).as_str(), shape.misfits()), ("a:long", 2));
+    assert!(
+        shape.notes()[1].starts_with("1 value had the frame of a Schema Registry"),
+        "{:?}",
+        shape.notes()
+    );
+    let again = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
+    assert_eq!(again.into_iter().map(|record| (record.type_no, record.bytes)).collect::<Vec<_>>(), records);
 }

@@ -32,8 +32,14 @@ pub struct Shape {
     pub(super) pins: Vec<Pin>,
     /// Whether a record had another type than 0, so that the table has `_type`.
     pub(super) has_types: bool,
+    /// Whether a record was an envelope, so that the table has `_key` and the like.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_envelopes: bool,
     /// The records that are no JSON.
     pub(super) unread: Count,
+    /// The envelopes whose values begin like those of a Schema Registry. They are not among the unread records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) framed: Count,
     /// Its misfits are the records that are no objects.
     pub(super) root: Node,
 }
@@ -100,7 +106,9 @@ impl Shape {
             last_id: SYSTEM_ID_MAX,
             pins: pins.to_vec(),
             has_types: false,
+            has_envelopes: false,
             unread: Count::default(),
+            framed: Count::default(),
             root: Node::new(0, ("", String::new()), Kind::Struct, 0),
         }
     }
@@ -175,7 +183,7 @@ impl Shape {
             node.tally = Tally::default();
             node.fields.iter_mut().for_each(forget);
         }
-        self.unread = Count::default();
+        (self.unread, self.framed) = Default::default();
         forget(&mut self.root);
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod cells;
 pub(crate) mod column;
+pub(crate) mod envelope;
 pub(crate) mod json;
 pub(crate) mod json_path;
 pub(crate) mod time_text;

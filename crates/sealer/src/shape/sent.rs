@@ -1,0 +1,54 @@
+//! The cells of what a producer has sent along with a value, and the envelope that is made of them again.
+
+use std::fmt::Write;
+
+use crate::shape::document::quoted;
+use crate::values::envelope::{Envelope, bytes_of};
+use crate::values::json::Json;
+use crate::values::value::Cell;
+
+const MICROS_IN_MILLI: i64 = 1000;
+
+/// Returns the cells of `_key`, `_headers`, `_sent_at` and `_tombstone`.
+pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
+    [
+        envelope.key.map(|key| Cell::Text(Envelope::text_of(key))),
+        (!envelope.headers.is_empty()).then(|| Cell::Text(headers_as_json(envelope).into())),
+        envelope.sent_at_ms.map(|time| Cell::Whole((time * MICROS_IN_MILLI).into())),
+        Some(Cell::Bool(envelope.value.is_none())),
+    ]
+}
+
+/// Returns an object, in which a repeated name is a repeated key.
+fn headers_as_json(envelope: &Envelope<'_>) -> String {
+    let (text, mut json) = (|bytes| quoted(&Envelope::text_of(bytes)), String::new());
+    for (name, value) in &envelope.headers {
+        let before = if json.is_empty() { '{' } else { ',' };
+        let _cannot_fail =
+            write!(json, "{before}{}:{}", text(name), value.map_or_else(|| "null".to_owned(), text));
+    }
+    json + "}"
+}
+
+/// Returns the bytes of the record that has made these cells, or `None` if no record has.
+pub(super) fn rebuilt(
+    value: Option<&[u8]>,
+    key: Option<&str>,
+    headers: Option<&str>,
+    micros: Option<i64>,
+) -> Option<Vec<u8>> {
+    let key = match key {
+        Some(key) => Some(bytes_of(key)?),
+        None => None,
+    };
+    let Json::Map(entries) = Json::parse(headers.unwrap_or("{}").as_bytes()).ok()? else { return None };
+    let header = |(name, value): &(std::borrow::Cow<'_, str>, Json<'_>)| match value {
+        Json::Text(value) => Some((bytes_of(name)?, Some(bytes_of(value)?))),
+        _ => Some((bytes_of(name)?, None)),
+    };
+    let headers = entries.iter().map(header).collect::<Option<Vec<_>>>()?;
+    let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
+    let (sent_at_ms, mut bytes) = (micros.map(|micros| micros / MICROS_IN_MILLI), Vec::new());
+    Envelope { value, key: key.as_deref(), headers, sent_at_ms }.write(&mut bytes);
+    Some(bytes)
+}
