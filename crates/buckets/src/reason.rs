@@ -36,6 +36,8 @@ const CODES: [(&[&str], &str); 6] = [
 const ANOTHER_REGION: &str = "the bucket is in another region: set AWS_REGION";
 const KEYS: &str =
     "S3 takes AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
+const PLAIN_HTTP: &str =
+    "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";
 const FORBIDDEN: &str = "the credentials do not permit it";
 
 impl Reason {
@@ -66,16 +68,26 @@ impl Reason {
             (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
             (None, Some(_), _) => "the store fails".to_owned(),
             (None, None, _) => match innermost(error) {
-                Some(cause) => {
+                // The text has the URL, and every service that gives credentials has one of these words in its own.
+                Some(cause)
+                    if ["token", "credential", "sts.", "169.254."]
+                        .iter()
+                        .any(|word| text.to_lowercase().contains(word)) =>
+                {
                     format!("the store, or what gives credentials for it, is not reached: {cause}; {KEYS}")
                 }
+                Some(cause) => format!("the store is not reached: {cause}"),
+                None if is_plain_http(error) => PLAIN_HTTP.to_owned(),
                 None => format!("no answer that is understood, or no usable credentials: {KEYS}"),
             },
         };
         let is_transient = match status {
             Some(status) => matches!(status, 408 | 425 | 429 | 500..),
             // A response with a code but no status began with 200, and then reported a failure.
-            None => matches!(error, Store::Generic { .. }) && what != ANOTHER_REGION,
+            None => {
+                matches!(error, Store::Generic { .. })
+                    && ![ANOTHER_REGION, PLAIN_HTTP].contains(&what.as_str())
+            }
         };
         Reason { what, status, code: code.map(str::to_owned), is_transient }
     }
@@ -105,6 +117,12 @@ impl fmt::Display for Reason {
 
 fn away(error: &object_store::Error) -> Option<String> {
     error.source()?.downcast_ref::<Away>().map(ToString::to_string)
+}
+
+/// Returns whether the client has refused to send a request without TLS. It has no type for that error.
+fn is_plain_http(error: &object_store::Error) -> bool {
+    std::iter::successors(error.source(), |cause| (*cause).source())
+        .any(|cause| cause.to_string() == "URL scheme is not allowed")
 }
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
