@@ -47,9 +47,9 @@ cd "$place"
 printf '%s\n' '{"page":"/","ms":12}' '{"page":"/cart","ms":48}' '{"page":"/","ms":9}' | gzip > clicks.json.gz
 
 echo '# The daemon needs only a directory. Port 0 chooses a free port in place of 9000 and 9700.'
-echo '$ loghold serve ./data --s3 0 --http 0 &'
+echo '$ loghold serve ./data --s3 0 --http 0 --kafka off &'
 mkfifo addresses
-"$program" serve ./data --s3 0 --http 0 > addresses 2> serve.log &
+"$program" serve ./data --s3 0 --http 0 --kafka off > addresses 2> serve.log &
 daemon=$!
 # The daemon prints its addresses when it listens. The pipe stays open for as long as it runs.
 exec 3< addresses

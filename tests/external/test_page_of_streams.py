@@ -81,7 +81,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
     expect(page.locator("#verdict")).to_have_text("All is well: 5,000 rows in 1 stream")
     row = row_of(page, "#streams")
     assert (row["Rows"], row["Consumers"]) == ("5,000", "billing is 1,000 records behind") and row["To be sealed"].startswith("5,000 records, for ")
-    assert row["Last hour"] == "5,000 records came. The busiest minute had 83 a second."
+    assert row["Last hour"] == "5,000 records came. The busiest minute had 5,000."
     assert [section for section in (*NOT_IN_USE, "#first") if page.locator(section).is_visible()] == []
 
     page.get_by_role("link", name="orders").click()
@@ -143,7 +143,7 @@ def test_a_token_that_may_not_read_is_asked_for_again(idle: Daemon, browser: Bro
     sender, reader = "a" * 32, "b" * 32
     idle.serve("--http-token", idle.file("tokens", f"{sender} append\n{reader} read\n".encode()))
     page = opened(browser)
-    for token, said in (("c" * 32, ""), (sender, "The daemon does not know that token."), (reader, "That token may not read.")):
+    for token, said in (("c" * 32, ""), (sender, "The daemon does not know that token."), (reader, "That token lacks the scope read.")):
         expect(page.locator("#lock p")).to_have_text(said)
         page.get_by_role("textbox").fill(token)
         page.get_by_role("button", name="Open").click()

@@ -1,9 +1,12 @@
 """`status`, `top`, the metrics and the newest rows show the same streams and tables as the page."""
 
+import contextlib
 import json
+import shutil
 import typing
 
 from hold import until
+from servers import Moto
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
 from test_named_streams import STORE, machines, sealed, send
@@ -38,6 +41,38 @@ def test_a_new_stream_never_says_that_its_first_record_is_sealed(daemon: Daemon)
     for number in range(40):
         send(daemon, f"s{number}", 1)
         assert [row["unsealed"] for row in daemon.ask("/v1/streams")["streams"] if row["name"] == f"s{number}"] == [1]
+
+
+def test_a_lost_log_is_one_condition_and_a_stuck_consumer_is_named_in_its_advice(idle: Daemon) -> None:
+    idle.serve("--keep", "1s", "--seal-after", "100ms")
+    for stream in ("lost", "orders"):
+        send(idle, stream, 1)
+    idle.ask("/v1/streams/orders/records?consumer=mailer")
+    sealed(idle)
+    shutil.rmtree(idle.place / "data/streams/lost/log")
+
+    def advice(stream: str) -> list[str]:
+        return [trouble["advice"] for trouble in idle.ask("/v1/status")["troubles"] if trouble.get("stream") == stream]
+
+    until(lambda: "`loghold stream rm-consumer orders mailer`" in "".join(advice("orders")), "the consumer is named")
+    until(lambda: ["--take-over" in one for one in advice("lost")] == [True], "the lost log is the only condition of its stream")
+
+
+def test_a_long_name_keeps_the_status_narrow_and_a_pin_says_that_its_stream_is_empty(daemon: Daemon) -> None:
+    assert "no record yet" in daemon.run("stream", "pin", "a" * 120 + "z", "n", "text").stderr
+    assert f"\n{'a' * 16}…{'a' * 14}z " in daemon.run("status").stdout
+
+
+def test_a_store_that_is_not_reached_is_named_with_the_true_cause(idle: Daemon) -> None:
+    keys = {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"}
+    assert "AWS_ALLOW_HTTP=true" in idle.run("store", "check", "s3://shared/tables", code=6, **keys).stderr
+    with contextlib.closing(Moto()) as bucket:
+        bucket.client().create_bucket(Bucket="unreached")
+        idle.environment |= bucket.variables()
+        idle.serve("--store", "s3://unreached/tables")
+    send(idle, "orders", 1)
+    until(lambda: "store s3://unreached/tables" in idle.run("status").stdout, "the status names the store", 60)
+    assert "AWS_ACCESS_KEY_ID" not in idle.run("status").stdout
 
 
 def test_top_says_when_the_daemon_is_gone_and_continues_when_it_is_back(idle: Daemon) -> None:

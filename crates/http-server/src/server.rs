@@ -86,6 +86,11 @@ impl Tls {
         Tls(Arc::new(ArcSwap::from_pointee(config)))
     }
 
+    /// Returns what begins TLS on a new connection.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        TlsAcceptor::from(self.0.load_full())
+    }
+
     /// Uses another configuration for new connections.
     pub fn replace(&self, other: &Tls) {
         self.0.store(other.0.load_full());

@@ -173,7 +173,7 @@ impl From<streams::Error> for Failure {
             Stream::Sealed(_) => failure(Exit::Error).hint(
                 "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
             ),
-            Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::Interrupted => failure(Exit::Error),
+            Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::OldEpoch(_) | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }

@@ -18,7 +18,9 @@ pub(crate) struct StreamsReport {
     pub(crate) free_bytes: Option<u64>,
     /// The address of the Iceberg catalog.
     pub(crate) engines: Option<String>,
-    /// Whether that catalog asks for one of the daemon's `--keys`.
+    /// The address for Kafka's clients.
+    pub(crate) kafka: Option<String>,
+    /// Whether the catalog asks for one of the daemon's `--keys`.
     pub(crate) needs_key: bool,
     pub(crate) streams: Vec<StreamRow>,
 }

@@ -46,12 +46,14 @@ pub struct Condition {
     pub what: String,
     /// The named stream that it is about.
     pub stream: Option<String>,
+    /// The consumer that it is about.
+    pub consumer: Option<String>,
     /// Whether its cause is that the log of this stream is gone, or does not continue its table.
     pub needs_take_over: bool,
 }
 
 impl Concern {
     pub(crate) fn because(self, what: String) -> Condition {
-        Condition { concern: self, what, stream: None, needs_take_over: false }
+        Condition { concern: self, what, stream: None, consumer: None, needs_take_over: false }
     }
 }

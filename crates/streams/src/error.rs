@@ -24,6 +24,17 @@ pub enum Error {
     /// Another append had this idempotency key.
     #[error("another append had this key")]
     KeyReused,
+    /// A batch of a producer that numbers its records is neither its next one nor one of its last.
+    #[error("the producer's next batch has to begin with its record {expected}, and not with {found}")]
+    OutOfSequence {
+        /// The number that the next batch has to begin with.
+        expected: u32,
+        /// The number that this one begins with.
+        found: u32,
+    },
+    /// The producer has sent batches of this later epoch already.
+    #[error("the producer is in its epoch {0} already")]
+    OldEpoch(u16),
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),

@@ -30,13 +30,14 @@ pub use error::Error;
 pub use log::append::{Append, Appended, Form, RECORDS_MAX};
 pub use log::home::Home;
 pub use log::keep::Keep;
+pub use log::producers::Sequence;
 pub use log::read::{Read, Start};
 pub use log::record_ref::RecordRef;
 pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 pub use named::{
     Claimed, ERASED_MAX, Erasing, Expire, Figures, Identity, IfClaimed, NamedStream, NamedStreams, Rules,
-    SEALER, Site, TableCopies, parse_namespace, table_of,
+    SEALER, Site, TableCopies, expect_stream_name, parse_namespace, table_of,
 };
 pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
 pub use stream::{Stream, StreamSettings};

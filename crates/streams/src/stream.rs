@@ -13,6 +13,7 @@ use sealer::Scratch;
 use crate::change::{Change, Changed};
 use crate::condition::{Concern, Condition};
 use crate::error::{Error, blocking};
+use crate::log::group_name::expect_no_topic;
 use crate::log::home::Home;
 use crate::log::keep::Keep;
 use crate::log::read::Read;
@@ -116,11 +117,12 @@ impl Stream {
         locked(&self.0.parts).outputs.clone()
     }
 
-    pub(crate) fn log(&self) -> &StreamLog {
+    pub(crate) fn log(&self) -> &Arc<StreamLog> {
         &self.0.log
     }
 
-    /// Changes the stream. Every change that a caller or a timer asks for passes through here.
+    /// Changes the stream. Every change that a caller or a timer asks for passes through here, except for the appends of
+    /// [`NamedStreams::enqueue`](crate::NamedStreams::enqueue).
     ///
     /// # Errors
     /// Each kind of [`Error`] says when.
@@ -165,6 +167,9 @@ impl Stream {
             }
             Change::Truncate(arguments) => {
                 let writer = log.writer()?;
+                if matches!(log.home, Home::Own { .. }) && !arguments.force {
+                    expect_no_topic(writer.reader())?;
+                }
                 let trimmed = truncate(&writer, arguments)?;
                 log.note_rollback(&writer)?;
                 return Ok(Changed::Trimmed(trimmed));
@@ -232,6 +237,11 @@ impl Stream {
     /// Those of [`Reader::open`].
     pub fn reader(&self) -> Result<Reader, Error> {
         Ok(self.0.log.opened()?.reader.clone())
+    }
+
+    /// Returns a receiver that is told of each append and each rollback of this process.
+    pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.log.changes.subscribe()
     }
 
     /// Returns whether other records depend on a consumer's position, because it is a sealer or a relay.

@@ -41,6 +41,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "looks for disks that come and go; a mount may hang",
     },
     Allowed {
+        file: "crates/loghold/src/server/budget.rs",
+        kinds: &[Clocks],
+        reason: "how long a request waits for memory",
+    },
+    Allowed {
         file: "crates/loghold/src/server/daemon.rs",
         kinds: &[Locks, Clocks],
         reason: "the parts that a reload replaces, and how often their health is asked",
@@ -89,6 +94,31 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/loghold/src/server/jobs.rs",
         kinds: &[Locks, Clocks],
         reason: "how each follower ended last, and the pause before it is run again",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/broker.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the groups and the messages that all connections share; work that waits for the disk",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/connection.rs",
+        kinds: &[Clocks],
+        reason: "a client that is silent or slow is given up",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/fetch.rs",
+        kinds: &[Clocks],
+        reason: "a consumer waits for records as long as it has asked",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/groups.rs",
+        kinds: &[Clocks],
+        reason: "a member that waits for the others notices when they have gone silent",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/mod.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "a task for each connection, and a bound for their end",
     },
     Allowed {
         file: "crates/loghold/src/server/mod.rs",
@@ -171,6 +201,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "how often the cache is compared with a bucket, which reads its files",
     },
     Allowed {
+        file: "crates/streams/src/log/producers.rs",
+        kinds: &[Locks],
+        reason: "the batches of a producer enter the log in the order in which they were checked",
+    },
+    Allowed {
         file: "crates/streams/src/named/copies.rs",
         kinds: &[Locks],
         reason: "the cache, which is opened after the streams",
@@ -179,6 +214,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/streams/src/named/erasure.rs",
         kinds: &[Locks],
         reason: "the erasures that requests add and a task carries out",
+    },
+    Allowed {
+        file: "crates/streams/src/named/groups.rs",
+        kinds: &[Locks],
+        reason: "the idle times of the groups",
     },
     Allowed {
         file: "crates/streams/src/output/upkeep.rs",

@@ -85,6 +85,19 @@ pub(crate) struct ServeArguments {
     /// Take the namespace from a machine that is lost, and continue its tables
     #[arg(long)]
     pub(crate) take_over: bool,
+    #[arg(
+        help = "The address for Kafka's clients, or off [default with DIR: 127.0.0.1:9092, if that is free]"
+    )]
+    #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_KAFKA", value_parser = parse_kafka)]
+    pub(crate) kafka: Option<KafkaAddress>,
+    #[arg(
+        help = "The address that Kafka's clients are told to connect to [default: the one that they have reached]"
+    )]
+    #[arg(help_heading = ADVANCED, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
+    pub(crate) kafka_advertised: Option<Advertised>,
+    /// Remove a group of Kafka's consumers when it has had no member for this long [default: 7d]
+    #[arg(help_heading = ADVANCED, long, value_name = "TIME", value_parser = parse_age)]
+    pub(crate) group_expiry: Option<Duration>,
     /// Make at most this many streams [default: 1000]
     #[arg(help_heading = ADVANCED, long, value_name = "COUNT")]
     pub(crate) streams_max: Option<usize>,
@@ -114,7 +127,7 @@ pub(crate) struct ServeArguments {
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS)]
     #[arg(
-        help = "Require a token of this file at --http; scopes may follow it: append, read, administer [default: any client on this machine may connect]"
+        help = "Require a token of this file at --http and at --kafka; scopes may follow it: append, read, administer [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
@@ -154,6 +167,46 @@ pub(crate) struct ServeArguments {
     #[arg(help_heading = ADVANCED)]
     #[arg(long, value_name = "TIME", default_value = "1d", env = "LOGHOLD_STALE_MAX", value_parser = parse_duration)]
     pub(crate) stale_max: Duration,
+}
+
+/// Where Kafka's clients are listened to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KafkaAddress {
+    At(SocketAddr),
+    Off,
+}
+
+/// The address at which other machines reach a listener. Its host has brackets if it is an IPv6 address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Advertised {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl std::fmt::Display for Advertised {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {
+    match text.trim() {
+        "off" => Ok(KafkaAddress::Off),
+        text => parse_address(text)
+            .map(KafkaAddress::At)
+            .map_err(|_| "it is an address such as 127.0.0.1:9092, or off".to_owned()),
+    }
+}
+
+pub(crate) fn parse_advertised(text: &str) -> Result<Advertised, String> {
+    let is_host = |host: &str| url::Host::parse(host).is_ok() && !["0.0.0.0", "[::]"].contains(&host);
+    let parts = text.trim().rsplit_once(':').filter(|(host, _)| is_host(host));
+    let advertised = parts.and_then(|(host, port)| {
+        Some(Advertised { host: host.to_owned(), port: port.parse().ok().filter(|port| *port > 0)? })
+    });
+    advertised.ok_or_else(|| {
+        "it is an address that clients can connect to, such as loghold.example.com:9092".to_owned()
+    })
 }
 
 /// A bucket: what engines call it, and where it is.

@@ -23,7 +23,7 @@ Files are checked first, so a fault in one appends nothing. Records from a pipe 
 Examples:
   loghold append clicks clicks.json.gz
   loghold append orders orders.csv
-  tail -F app.log | loghold append app";
+  tail -F app.log | loghold append app --format lines";
 
 pub(crate) const SQL_HELP: &str = "\
 This runs the duckdb on the PATH, 1.4 or later, with its extensions iceberg, avro and httpfs. The tables of all streams are attached as lh. The exit code is DuckDB's, or 127 if there is no duckdb.

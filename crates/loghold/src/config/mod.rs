@@ -15,7 +15,9 @@ use toml::Table;
 
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
 use crate::args::sealing::parse_store;
-use crate::args::serve::{ConfigCommand, ServeArguments, parse_address, parse_bucket, parse_endpoint};
+use crate::args::serve::{
+    ConfigCommand, ServeArguments, parse_address, parse_advertised, parse_bucket, parse_endpoint, parse_kafka,
+};
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::block_range::parse_block_range_from;
 use crate::config::file::{
@@ -110,6 +112,9 @@ fn complete(
     over.all("expire", &mut serve.expire, file.expire, Expire::parse)?;
     over.one("grace", &mut serve.grace, file.grace, parse_age)?;
     over.one("namespace", &mut serve.namespace, file.namespace, parse_namespace)?;
+    over.one("kafka", &mut serve.kafka, file.kafka, parse_kafka)?;
+    over.one("kafka-advertised", &mut serve.kafka_advertised, file.kafka_advertised, parse_advertised)?;
+    over.one("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     over.all("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;
     over.one("s3", &mut serve.s3, file.s3, parse_address)?;

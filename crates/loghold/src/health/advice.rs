@@ -9,9 +9,9 @@ use crate::health::trouble::Trouble;
 const TAKE_OVER: &str = "If the log was only moved, put it back. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
 
 impl From<Condition> for Trouble {
-    fn from(Condition { concern, what, stream, needs_take_over }: Condition) -> Trouble {
+    fn from(Condition { concern, what, stream, consumer, needs_take_over }: Condition) -> Trouble {
         let (code, general) = general_advice(concern);
-        let own = stream.as_deref().and_then(|name| advice_for_stream(concern, name));
+        let own = stream.as_deref().and_then(|name| advice_for_stream(concern, name, consumer.as_deref()));
         let advice = if needs_take_over { TAKE_OVER } else { own.as_deref().unwrap_or(general) };
         Trouble { stream, ..Trouble::new(code, what, advice) }
     }
@@ -80,9 +80,13 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
     }
 }
 
-fn advice_for_stream(concern: Concern, name: &str) -> Option<String> {
+fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Option<String> {
     // A name that begins with a dash would be taken for an option.
-    let name = if name.starts_with('-') { format!("-- {name}") } else { name.to_owned() };
+    let name = if name.starts_with('-') || consumer.is_some_and(|consumer| consumer.starts_with('-')) {
+        format!("-- {name}")
+    } else {
+        name.to_owned()
+    };
     let give_up = format!("`loghold stream accept-loss {name}`");
     Some(match concern {
         Concern::SealerFailing => {
@@ -105,7 +109,8 @@ fn advice_for_stream(concern: Concern, name: &str) -> Option<String> {
         }
         Concern::ConsumerStuck => {
             format!(
-                "Start the consumer again, or remove it with `loghold stream rm-consumer {name} CONSUMER`."
+                "Start the consumer again, or remove it with `loghold stream rm-consumer {name} {}`.",
+                consumer?
             )
         }
         _ => return None,

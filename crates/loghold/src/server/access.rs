@@ -11,13 +11,15 @@ use s3_endpoint::Keys;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
-use crate::args::serve::ServeArguments;
+use crate::args::serve::{KafkaAddress, ServeArguments};
 use crate::commands::log::served::address_of;
 use crate::exit::{Failure, Outcome};
 use crate::input::{read_text, shown};
 use crate::notes::Notes;
 use crate::server::certificate;
 use crate::server::token::Tokens;
+
+const KAFKA_PORT: u16 = 9092;
 
 /// A longer file cannot be a file of keys.
 const KEYS_BYTES_MAX: usize = 1 << 20;
@@ -28,9 +30,9 @@ const KEYS_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Credentials {
     /// For the buckets. Without keys, any program on this machine may read them.
     pub(super) keys: Option<Keys>,
-    /// For the operators' address.
+    /// For the operators' address, and for Kafka's clients.
     pub(super) token: Option<Tokens>,
-    /// For both addresses.
+    /// For all addresses.
     pub(super) tls: Option<Tls>,
     /// When the certificate ends.
     pub(super) certificate_ends: watch::Sender<Option<SystemTime>>,
@@ -84,10 +86,15 @@ fn read_token(file: &Path) -> Outcome<Tokens> {
 pub(super) struct Sockets {
     engines: Option<Socket>,
     operators: Option<Socket>,
+    kafka: Option<Socket>,
 }
 
 impl Sockets {
-    pub(super) fn open(arguments: &ServeArguments, credentials: &Credentials) -> Outcome<Sockets> {
+    pub(super) fn open(
+        arguments: &ServeArguments,
+        credentials: &Credentials,
+        notes: &Notes,
+    ) -> Outcome<Sockets> {
         let serves_engines = !arguments.bucket.is_empty();
         let [for_engines, for_operators] = handed(serves_engines)?;
         let engines = (serves_engines || for_engines.is_some()).then(|| {
@@ -100,7 +107,8 @@ impl Sockets {
             let danger = ("see what is here", hint);
             listen((address, "--http"), for_operators, credentials.token.is_some(), danger)
         });
-        Ok(Sockets { engines: engines.transpose()?, operators: operators.transpose()? })
+        let (engines, operators) = (engines.transpose()?, operators.transpose()?);
+        Ok(Sockets { engines, operators, kafka: listen_to_kafka(arguments, credentials, notes)? })
     }
 
     /// Returns the address for engines.
@@ -108,9 +116,37 @@ impl Sockets {
         self.engines.as_ref()?.local_addr().ok()
     }
 
-    /// Returns the listeners for engines and for operators. Needs a tokio runtime around it.
-    pub(super) fn listeners(self) -> Outcome<[Option<TcpListener>; 2]> {
-        Ok([self.engines.map(listener_of).transpose()?, self.operators.map(listener_of).transpose()?])
+    /// Returns the listeners for engines, for operators and for Kafka's clients. Needs a tokio runtime around it.
+    pub(super) fn listeners(self) -> Outcome<[Option<TcpListener>; 3]> {
+        let [engines, operators, kafka] =
+            [self.engines, self.operators, self.kafka].map(|socket| socket.map(listener_of).transpose());
+        Ok([engines?, operators?, kafka?])
+    }
+}
+
+/// Nobody has asked for the default port, so the daemon runs without it if Kafka itself or another daemon has it.
+fn listen_to_kafka(
+    arguments: &ServeArguments,
+    credentials: &Credentials,
+    notes: &Notes,
+) -> Outcome<Option<Socket>> {
+    let danger = (
+        "read and write all streams",
+        "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+    );
+    let open = |address| listen((address, "--kafka"), None, credentials.token.is_some(), danger);
+    match arguments.kafka {
+        Some(KafkaAddress::At(address)) => open(address).map(Some),
+        None if arguments.dir.is_some() => {
+            let say = |failure: &Failure| {
+                notes.say(&format!(
+                    "Kafka's clients cannot connect, until --kafka names a free address: {}",
+                    failure.message
+                ));
+            };
+            Ok(open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))).inspect_err(say).ok())
+        }
+        Some(KafkaAddress::Off) | None => Ok(None),
     }
 }
 

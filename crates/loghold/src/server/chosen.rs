@@ -67,7 +67,7 @@ impl Chosen {
         }
         let door = |of: &ServeArguments| {
             let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
-            (of.s3, of.http, of.bucket.is_empty(), has)
+            (of.s3, of.http, of.kafka, of.bucket.is_empty(), has)
         };
         if door(&newer.arguments) == door(&self.arguments) {
             return Ok(());

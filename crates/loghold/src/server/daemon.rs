@@ -1,6 +1,7 @@
 //! `Daemon`: everything that requests are answered from.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,6 +16,7 @@ use crate::notes::Notes;
 use crate::operation::Work;
 use crate::secrets::without_secrets;
 use crate::server::access::Credentials;
+use crate::server::budget::Budget;
 use crate::server::certificate;
 use crate::server::chosen::Chosen;
 use crate::server::jobs::JobState;
@@ -36,6 +38,9 @@ pub(super) struct Daemon {
     pub(super) catalog: Catalog,
     pub(super) credentials: Credentials,
     pub(super) health: Health,
+    pub(super) budget: Budget,
+    /// The address for Kafka's clients, once it is served.
+    pub(super) kafka: OnceLock<SocketAddr>,
     /// What engines connect to.
     pub(super) engines_server: Server,
     /// Why the last settings were not applied.
@@ -75,6 +80,8 @@ impl Daemon {
             catalog,
             credentials,
             health: Health::of(Weak::clone(own) as _),
+            budget: Budget::default(),
+            kafka: OnceLock::new(),
             engines_server,
             refused: Mutex::default(),
             jobs: Mutex::default(),
@@ -131,6 +138,13 @@ impl Daemon {
             dir: std::path::absolute(&site.dir).unwrap_or_else(|_| site.dir.clone()).display().to_string(),
             free_bytes: all.free_bytes(),
             engines: now.engines_url(),
+            kafka: self.kafka.get().map(|own| {
+                now.chosen
+                    .arguments
+                    .kafka_advertised
+                    .clone()
+                    .map_or_else(|| own.to_string(), |named| named.to_string())
+            }),
             needs_key: now.chosen.arguments.keys.is_some(),
             streams: all.all().iter().map(|named| StreamRow::of(named, &site.namespace)).collect(),
         }

@@ -3,11 +3,13 @@
 
 mod access;
 mod away;
+mod budget;
 mod certificate;
 mod chosen;
 mod daemon;
 mod http;
 mod jobs;
+mod kafka;
 mod named;
 mod operations;
 mod peers;
@@ -52,6 +54,9 @@ struct Serving {
     s3: Option<String>,
     /// The address for operators.
     http: Option<String>,
+    /// The address for Kafka's clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka: Option<SocketAddr>,
     buckets: Vec<Served>,
 }
 
@@ -74,12 +79,18 @@ pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
     ended
 }
 
-async fn serve(supervisor: Supervisor, [for_engines, operators]: [Option<TcpListener>; 2]) -> Outcome<Exit> {
+async fn serve(
+    supervisor: Supervisor,
+    [for_engines, operators, for_kafka]: [Option<TcpListener>; 3],
+) -> Outcome<Exit> {
     // Signals are heard before the start is reported, because a caller that sees the report may send one at once.
     let (mut stop, hangups) = (StopSignal::listen()?, Signals::listen(&[Signal::HUP])?);
     let (daemon, http) = (Arc::clone(&supervisor.daemon), supervisor.http.clone());
     tokio::spawn(Arc::clone(&daemon).keep_looking());
     tokio::spawn(http.clone().keep_watching());
+    if let Some(address) = for_kafka.as_ref().and_then(|socket| socket.local_addr().ok()) {
+        daemon.kafka.get_or_init(|| address);
+    }
     say(&daemon, operators.as_ref().and_then(|socket| socket.local_addr().ok()))?;
     // Without systemd there is nobody to notify.
     let _nobody_waits = sd_notify::notify(&[NotifyState::Ready]);
@@ -100,7 +111,8 @@ async fn serve(supervisor: Supervisor, [for_engines, operators]: [Option<TcpList
         daemon.stop();
         if exit == Exit::Terminated { Exit::Done } else { exit }
     };
-    let (exit, ..) = tokio::join!(stopped, engines, http.serve_operators(operators));
+    let (exit, ..) =
+        tokio::join!(stopped, engines, http.serve_operators(operators), kafka::serve(&daemon, for_kafka));
     drop(timeout(CLOSE_MAX, aside(&supervisor, Supervisor::close)).await);
     Ok(exit)
 }
@@ -137,7 +149,9 @@ fn say(daemon: &Daemon, http: Option<SocketAddr>) -> Outcome<()> {
     let (arguments, settings) = (&now.chosen.arguments, &now.chosen.settings);
     let notes = Notes::new(settings);
     let (scheme, addresses) = (now.chosen.scheme(), [now.engines.address, http]);
-    if arguments.tls_cert.is_none() && http.is_some_and(|address| !address.ip().is_loopback()) {
+    if arguments.tls_cert.is_none()
+        && http.iter().chain(daemon.kafka.get()).any(|address| !address.ip().is_loopback())
+    {
         notes.say("tokens and records cross the network unencrypted: --tls-cert protects them");
     }
     let served = arguments
@@ -146,12 +160,13 @@ fn say(daemon: &Daemon, http: Option<SocketAddr>) -> Outcome<()> {
         .filter(|bucket| now.chosen.location.is_none() || bucket.name != named::BUCKET)
         .map(|bucket| Served { name: bucket.name.clone(), url: without_secrets(bucket.url.as_str()) });
     let [s3, http] = addresses.map(|address| Some(format!("{scheme}://{}", address?)));
-    let serving = Serving { s3, http, buckets: served.collect() };
+    let serving = Serving { s3, http, kafka: daemon.kafka.get().copied(), buckets: served.collect() };
     print_object(settings.format, &serving, || {
         let buckets = serving.buckets.iter().map(|bucket| format!("s3://{}  {}", bucket.name, bucket.url));
         let address = serving.s3.clone().map(|address| ("address", address));
         let http = serving.http.clone().map(|address| ("operators", address));
-        address.into_iter().chain(http).chain(buckets.map(|line| ("bucket", line))).collect()
+        let kafka = serving.kafka.map(|address| ("kafka", address.to_string()));
+        address.into_iter().chain(http).chain(kafka).chain(buckets.map(|line| ("bucket", line))).collect()
     })?;
     if let Some((named, http)) = daemon.named.as_ref().zip(serving.http.as_ref()) {
         let site = named.site();

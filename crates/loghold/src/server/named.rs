@@ -11,7 +11,7 @@ use url::Url;
 
 use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
-use crate::args::serve::{BucketArgument, ServeArguments};
+use crate::args::serve::{BucketArgument, KafkaAddress, ServeArguments};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes::Notes;
 use crate::server::chosen::Chosen;
@@ -26,6 +26,7 @@ const STORE_DIR: &str = "store";
 const API_PORT: u16 = 9700;
 const NAMESPACE: &str = "default";
 const SEAL_AFTER: Duration = Duration::from_mins(1);
+const GROUP_EXPIRY: Duration = Duration::from_hours(7 * 24);
 const STREAMS_MAX: usize = 1000;
 const KEEP: &str = "7d";
 
@@ -124,6 +125,7 @@ fn rules(arguments: &ServeArguments) -> Rules {
         },
         grace: arguments.grace.unwrap_or(Upkeep::default().grace),
         expire: arguments.expire.clone(),
+        group_expiry: arguments.group_expiry.unwrap_or(GROUP_EXPIRY),
         streams_max: arguments.streams_max.unwrap_or(STREAMS_MAX),
     }
 }
@@ -136,6 +138,9 @@ fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
         ("grace", arguments.grace.is_some()),
         ("namespace", arguments.namespace.is_some()),
         ("take-over", arguments.take_over),
+        ("kafka", matches!(arguments.kafka, Some(KafkaAddress::At(_)))),
+        ("kafka-advertised", arguments.kafka_advertised.is_some()),
+        ("group-expiry", arguments.group_expiry.is_some()),
         ("streams-max", arguments.streams_max.is_some()),
     ];
     options.into_iter().find(|(_, is_given)| *is_given).map_or(Ok(()), |(name, _)| {

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::exit::Outcome;
+use crate::notes::Notes;
 use crate::server::access::{Credentials, Sockets, listen_to_shells};
 use crate::server::chosen::Chosen;
 use crate::server::daemon::{Daemon, Now};
@@ -63,7 +64,7 @@ impl Supervisor {
         runtime: &Handle,
     ) -> Outcome<(Supervisor, Sockets)> {
         // Opened after the hold. If another process has the hold, that is the more useful error.
-        let sockets = Sockets::open(&chosen.arguments, &credentials)?;
+        let sockets = Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings))?;
         Logs::check(&chosen)?;
         let wanted =
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;

@@ -110,17 +110,19 @@ impl Tokens {
 
     /// Returns the scopes of the token in a request. Log shippers send it as the password of any user, or as
     /// a user without a password.
-    ///
-    /// Digests are compared, so that the response time reveals nothing about a token.
     pub(super) fn scopes(&self, headers: &HeaderMap) -> Option<Scopes> {
         let (scheme, given) = header(headers, AUTHORIZATION)?.split_once(' ')?;
-        let digest = if scheme.eq_ignore_ascii_case("basic") {
+        if scheme.eq_ignore_ascii_case("basic") {
             let pair = String::from_utf8(BASE64.decode(given.trim()).ok()?).ok()?;
             let (user, password) = pair.split_once(':')?;
-            Sha256::digest(if password.is_empty() { user } else { password })
-        } else {
-            scheme.eq_ignore_ascii_case("bearer").then(|| Sha256::digest(given.trim()))?
-        };
+            return self.scopes_of(if password.is_empty() { user } else { password });
+        }
+        self.scopes_of(given.trim()).filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+    }
+
+    /// Returns the scopes of a token. Digests are compared, so that the response time reveals nothing about a token.
+    pub(super) fn scopes_of(&self, token: &str) -> Option<Scopes> {
+        let digest = Sha256::digest(token);
         self.0.load().iter().find(|(known, _)| known[..] == digest[..]).map(|(_, scopes)| *scopes)
     }
 }

@@ -52,6 +52,13 @@ impl Keep {
         self.policy.is_none()
     }
 
+    /// Returns the age and the size beyond which these rules remove records. `unseen` counts as an age of zero.
+    pub fn bounds(all: &[Keep]) -> (Option<Duration>, Option<u64>) {
+        let policies = || all.iter().filter_map(|keep| keep.policy);
+        let age = |policy: Retention| policy.age_max.or(policy.records_max.map(|_| Duration::ZERO));
+        (policies().filter_map(age).min(), policies().filter_map(|policy| policy.bytes_max).min())
+    }
+
     /// Removes the records that exceed any of the rules.
     ///
     /// # Errors

@@ -2,9 +2,11 @@
 
 pub(crate) mod append;
 pub(crate) mod consumers;
+pub(crate) mod group_name;
 pub(crate) mod home;
 mod idempotency;
 pub(crate) mod keep;
+pub(crate) mod producers;
 pub(crate) mod read;
 pub(crate) mod record_ref;
 pub(crate) mod state;

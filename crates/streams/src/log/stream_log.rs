@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 use host::{Clock, locked};
-use rtrans::{Level, Log, Reader};
+use rtrans::{KeyedAppend, Level, Log, Reader};
 use tokio::sync::watch;
 
 use crate::error::{Error, blocking};
@@ -14,6 +14,7 @@ use crate::log::append::{Append, Appended};
 use crate::log::consumers::Readings;
 use crate::log::home::Home;
 use crate::log::idempotency::Keys;
+use crate::log::producers::{Producers, Sequence, written};
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
@@ -26,6 +27,7 @@ pub(crate) struct StreamLog {
     was_written: AtomicBool,
     is_closed: AtomicBool,
     keys: Mutex<Keys>,
+    producers: Mutex<Producers>,
     /// Why the last append failed, if the log is to blame.
     pub(crate) refusal: Mutex<Option<Refusal>>,
     pub(crate) refused: AtomicU64,
@@ -53,7 +55,8 @@ pub(crate) struct Refusal {
 
 impl StreamLog {
     pub(crate) fn new(home: Home, clock: &Clock) -> StreamLog {
-        let (opened, turn, was_written, is_closed, keys, refusal, refused, changes) = Default::default();
+        let (opened, turn, was_written, is_closed, keys, producers, refusal, refused, changes) =
+            Default::default();
         StreamLog {
             home,
             clock: clock.clone(),
@@ -62,6 +65,7 @@ impl StreamLog {
             was_written,
             is_closed,
             keys,
+            producers,
             refusal,
             refused,
             changes,
@@ -92,7 +96,7 @@ impl StreamLog {
             let _keeps_its_handles = log.rest();
             log.reader().clone()
         } else {
-            *locked(&self.keys) = Keys::default();
+            self.take_keys(Vec::new());
             self.home.reader()?
         };
         if generation > 0 {
@@ -107,8 +111,13 @@ impl StreamLog {
         }
         let log = self.home.writer(&self.clock)?;
         self.was_written.store(true, Ordering::Relaxed);
-        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        self.take_keys(log.keyed_appends()?);
         Ok(log)
+    }
+
+    fn take_keys(&self, appends: Vec<KeyedAppend>) {
+        *locked(&self.producers) = Producers::of_log(&appends);
+        *locked(&self.keys) = Keys::of_log(appends);
     }
 
     /// Makes the records durable, and gives up the file handles until the next write.
@@ -164,7 +173,7 @@ impl StreamLog {
 
     /// Forgets the keys of appends that were rolled back, so that they may be sent again.
     pub(crate) fn note_rollback(&self, log: &Log) -> Result<(), rtrans::Error> {
-        *locked(&self.keys) = Keys::of_log(log.keyed_appends()?);
+        self.take_keys(log.keyed_appends()?);
         self.changes.send_replace(());
         Ok(())
     }
@@ -178,12 +187,34 @@ impl StreamLog {
 
     /// Appends records. An append that is sent several times with one key is appended once.
     pub(crate) async fn append(self: &Arc<Self>, append: Append) -> Result<Appended, Error> {
-        let appended = self.try_append(&append).await;
+        self.note_outcome(self.try_append(&append).await, append.body.len())
+    }
+
+    /// Puts an append into the log's queue, after those of earlier calls. The future that it returns has to be awaited.
+    pub(crate) async fn enqueue(
+        self: &Arc<Self>,
+        append: Append,
+        sequence: Option<Sequence>,
+    ) -> Result<impl Future<Output = Result<Appended, Error>> + use<>, Error> {
+        let queued = async {
+            let opened = self.to_append().await?;
+            let (log, batch) = (opened.writer.as_ref().ok_or(rtrans::Error::Closed)?, append.batch()?);
+            let Some(sequence) = sequence else { return Ok(written(log.enqueue(&batch).await?)) };
+            let producer = locked(&self.producers).get(sequence.producer);
+            producer.lock().await.enqueue(log, batch, sequence, append.count()? as u64).await
+        };
+        let (own, bytes) = (Arc::clone(self), append.body.len());
+        let written = queued.await.inspect_err(|error| drop(self.note_outcome(Err(error.clone()), bytes)))?;
+        Ok(async move { own.note_outcome(written.await, bytes) })
+    }
+
+    /// Tells those who wait for records, or notes why the log has refused an append of so many bytes.
+    fn note_outcome(&self, appended: Result<Appended, Error>, bytes: usize) -> Result<Appended, Error> {
         let refusal = match &appended {
             Ok(_) => None,
             Err(Error::Log(error)) if !is_of_caller(error) => {
                 // A log needs room for a new data file besides the records.
-                let needed = 2 * append.body.len() as u64 + (1 << 20);
+                let needed = 2 * bytes as u64 + (1 << 20);
                 let free =
                     matches!(error, rtrans::Error::DiskFull(_)).then(|| self.home.free_bytes()).flatten();
                 Some(Refusal {

@@ -9,6 +9,7 @@ use quantity::counted;
 use rtrans::{ConsumerStatus, Error, Log, TransId};
 
 use crate::condition::{Concern, Condition};
+use crate::log::group_name::is_of_group;
 use crate::log::keep::Keep;
 use crate::log::stream_log::{Opened, StreamLog};
 use crate::progress::Progress;
@@ -91,7 +92,8 @@ fn stuck(
         .and_then(|writer| Keep::first_wanted(keep, writer).ok()?)
         .filter(|first| *first > opened.reader.first_id());
     let holds_back = |consumer: &ConsumerStatus| Some(TransId::after(consumer.position)) < wanted;
-    others.retain(|(consumer, time)| *time >= CONSUMER_PATIENCE || holds_back(consumer));
+    // Many groups read only once, and they expire by themselves.
+    others.retain(|(one, time)| (*time >= CONSUMER_PATIENCE && !is_of_group(&one.name)) || holds_back(one));
     let home = log.home.called();
     let relays = relays.iter().map(|(relay, _)| {
         let what = format!(
@@ -102,8 +104,8 @@ fn stuck(
     });
     let others = others.iter().take(NAMED_MAX).map(|(consumer, _)| {
         let effect = if holds_back(consumer) { ", so the log keeps more than it should" } else { "" };
-        Concern::ConsumerStuck
-            .because(format!("the consumer {} of {home} has stopped reading{effect}", consumer.name))
+        let what = format!("the consumer {} of {home} has stopped reading{effect}", consumer.name);
+        Condition { consumer: Some(consumer.name.clone()), ..Concern::ConsumerStuck.because(what) }
     });
     relays.chain(others).collect()
 }

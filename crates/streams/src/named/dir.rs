@@ -17,6 +17,7 @@ const STREAMS: &str = "streams";
 const REMOVED: &str = "removed";
 const DESCRIPTION: &str = "stream.json";
 const ERASURES: &str = "erasures.json";
+const GROUPS: &str = "groups.json";
 const VERSION: u32 = 1;
 
 /// A longer file is none of ours.
@@ -146,6 +147,14 @@ impl StreamsDir {
 
     pub(crate) fn save_erasures(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
         self.write(&Path::new(STREAMS).join(table).join(ERASURES), &erasures)
+    }
+
+    pub(crate) fn groups(&self) -> Result<BTreeMap<String, u64>, Error> {
+        Ok(read(&self.disk, Path::new(GROUPS))?.unwrap_or_default())
+    }
+
+    pub(crate) fn save_groups(&self, idle: &BTreeMap<String, u64>) -> Result<(), Error> {
+        self.write(Path::new(GROUPS), idle)
     }
 
     /// The commit point of a removal. The folder stays among the removed ones until the store has lost the table too.

@@ -7,6 +7,7 @@ mod dir;
 mod erasure;
 mod figures;
 mod flow;
+mod groups;
 mod member;
 mod name;
 mod plan;
@@ -23,7 +24,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use host::locked;
-use sealer::{Loss, Pin};
+use sealer::{Envelope, Loss, Pin};
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 use tokio::time::timeout;
 
@@ -32,6 +33,8 @@ use crate::condition::{Concern, Condition};
 use crate::error::{Error, blocking};
 use crate::log::append::{Append, Appended};
 use crate::log::home::Home;
+use crate::log::keep::Keep;
+use crate::log::producers::Sequence;
 pub use crate::named::claim::IfClaimed;
 use crate::named::claim::Tenure;
 pub(crate) use crate::named::claim::namespaces;
@@ -40,16 +43,16 @@ pub use crate::named::dir::{Claimed, Identity};
 use crate::named::dir::{Description, StreamsDir};
 pub use crate::named::erasure::{ERASED_MAX, Erasing};
 pub use crate::named::figures::Figures;
+use crate::named::groups::Groups;
 pub use crate::named::member::NamedStream;
-use crate::named::name::expect_stream_name;
-pub use crate::named::name::{parse_namespace, table_of};
+pub use crate::named::name::{expect_stream_name, parse_namespace, table_of};
 use crate::named::plan::CHUNK_BYTES;
 pub(crate) use crate::named::plan::RECORDS;
 pub use crate::named::plan::SEALER;
 pub use crate::named::rules::{Expire, Rules};
 pub use crate::named::start::Site;
 use crate::named::tending::{Turns, tend};
-use crate::named::watching::{watch_room, watch_store};
+use crate::named::watching::{watch_groups, watch_room, watch_store};
 use crate::streams::Streams;
 use crate::tasks::Task;
 
@@ -78,6 +81,7 @@ struct Shared {
     streams: Streams,
     turns: Arc<Turns>,
     state: Mutex<State>,
+    groups: Groups,
     /// One of them is held while a stream is made or removed: always the same for one table.
     changing: [Arc<Turn<()>>; CHANGES_MAX],
     hasher: RandomState,
@@ -120,9 +124,10 @@ impl NamedStreams {
         let (started, is_started) = tokio::sync::oneshot::channel();
         let watching = Task::start(streams.runtime(), async move {
             let Ok(own) = is_started.await else { return };
-            tokio::join!(watch_room(&own), watch_store(&own));
+            tokio::join!(watch_room(&own), watch_store(&own), watch_groups(&own));
         });
         let shared = Shared {
+            groups: Groups::new(dir.groups()?),
             site,
             dir,
             tenure,
@@ -166,6 +171,11 @@ impl NamedStreams {
         locked(&self.0.state).free_bytes
     }
 
+    /// Returns the rules for what the log of a new stream keeps.
+    pub fn keep(&self) -> Vec<Keep> {
+        locked(&self.0.state).rules.keep.clone()
+    }
+
     /// Takes other rules.
     pub fn configure(&self, rules: &Rules) {
         if std::mem::replace(&mut locked(&self.0.state).rules, rules.clone()) != *rules {
@@ -198,13 +208,18 @@ impl NamedStreams {
     /// # Errors
     /// [`Error::NoStream`]; [`Error::Invalid`] if no stream can have this name.
     pub fn get(&self, name: &str) -> Result<Arc<NamedStream>, Error> {
+        self.find(name).inspect(|named| self.keep_awake(named))
+    }
+
+    /// Like [`NamedStreams::get`], for a caller that only looks. The stream's log does not keep its file handles for that.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`].
+    pub fn find(&self, name: &str) -> Result<Arc<NamedStream>, Error> {
         expect_stream_name(name)?;
         let table = table_of(name);
         match self.of_table(&table) {
-            Some(named) if named.name() == name => {
-                self.keep_awake(&named);
-                Ok(named)
-            }
+            Some(named) if named.name() == name => Ok(named),
             Some(like) => {
                 Err(Error::NoStream(format!("there is no stream {name}, but there is {}", like.name())))
             }
@@ -287,22 +302,55 @@ impl NamedStreams {
     /// [`Error::Later`] if the disk is nearly full; [`Error::Claimed`] after a take-over; those of
     /// [`NamedStreams::get_or_make`] and of [`Stream::change`](crate::Stream::change).
     pub async fn append(&self, name: &str, append: Append) -> Result<Appended, Error> {
-        let bytes = append.body.len();
+        if append.type_no == Envelope::TYPE.0 {
+            return Err(Error::Invalid(format!(
+                "the type {} is kept for the records of Kafka's producers",
+                append.type_no
+            )));
+        }
+        let (bytes, named) = (append.body.len(), self.admit(name, &append).await?);
+        let Changed::Appended(appended) = named.stream().change(Change::Append(append)).await? else {
+            return Err(Error::Interrupted);
+        };
+        self.note_append(&named, appended.records, bytes);
+        Ok(appended)
+    }
+
+    /// Like [`NamedStreams::append`], but returns as soon as the records have their place in the log's queue. So the appends
+    /// of one caller stay in order, and share their syncs. The future that it returns has the outcome, and has to be awaited.
+    ///
+    /// The append's key and its `behind` do not count. With a `sequence`, it is stored once however often it is sent.
+    ///
+    /// # Errors
+    /// [`Error::OutOfSequence`], [`Error::OldEpoch`], and those of [`NamedStreams::append`].
+    pub async fn enqueue(
+        &self,
+        name: &str,
+        append: Append,
+        sequence: Option<Sequence>,
+    ) -> Result<impl Future<Output = Result<Appended, Error>> + use<>, Error> {
+        let (own, bytes, named) = (self.clone(), append.body.len(), self.admit(name, &append).await?);
+        let written = named.stream().log().enqueue(append, sequence).await?;
+        Ok(async move { written.await.inspect(|appended| own.note_append(&named, appended.records, bytes)) })
+    }
+
+    /// Returns the stream for an append, once that may go ahead.
+    async fn admit(&self, name: &str, append: &Append) -> Result<Arc<NamedStream>, Error> {
         self.0.tenure.expect_not_lost()?;
-        if !self.0.turns.room.take(bytes) {
+        if !self.0.turns.room.take(append.body.len()) {
             return Err(Error::Later(self.lacks_room()));
         }
         let named = self.get_or_make(name).await?;
         if locked(&named.flow).unsealed_bytes > UNSEALED_BYTES_MAX {
             drop(timeout(SLOWED_MAX, named.sealed.notified()).await);
         }
-        let Changed::Appended(appended) = named.stream().change(Change::Append(append)).await? else {
-            return Err(Error::Interrupted);
-        };
-        locked(&named.flow).add(appended.records, bytes as u64, self.0.streams.clock().monotonic());
+        Ok(named)
+    }
+
+    fn note_append(&self, named: &Arc<NamedStream>, records: u64, bytes: usize) {
+        locked(&named.flow).add(records, bytes as u64, self.0.streams.clock().monotonic());
         // Other streams may have taken its place meanwhile, and its log has taken its handles again.
-        self.keep_awake(&named);
-        Ok(appended)
+        self.keep_awake(named);
     }
 
     fn lacks_room(&self) -> String {
@@ -451,7 +499,12 @@ impl NamedStreams {
                 Concern::UpkeepFailing.because(format!("records of {} cannot be erased: {why}", named.name()))
             });
             let has_other_history = named.output.has_other_history();
-            conditions.extend(erasure.into_iter().chain(named.stream().health()).map(|mut condition| {
+            let mut own: Vec<_> = erasure.into_iter().chain(named.stream().health()).collect();
+            // Without the log, everything else fails too, and the advice for that would mislead.
+            if own.iter().any(|condition| condition.concern == Concern::LogAway) {
+                own.retain(|condition| condition.concern == Concern::LogAway);
+            }
+            conditions.extend(own.into_iter().map(|mut condition| {
                 condition.stream = Some(named.name().to_owned());
                 condition.needs_take_over = match condition.concern {
                     Concern::LogAway => true,

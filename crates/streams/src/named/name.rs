@@ -13,7 +13,10 @@ pub fn table_of(stream: &str) -> String {
 }
 
 /// Checks that a stream can have this name. These are the names that Kafka's topics can have.
-pub(crate) fn expect_stream_name(name: &str) -> Result<(), Error> {
+///
+/// # Errors
+/// [`Error::Invalid`].
+pub fn expect_stream_name(name: &str) -> Result<(), Error> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain) && !matches!(name, "." | "..")
     {

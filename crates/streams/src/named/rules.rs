@@ -18,6 +18,8 @@ pub struct Rules {
     pub grace: Duration,
     /// When rows expire.
     pub expire: Vec<Expire>,
+    /// A group of readers is removed when it has been idle for this long.
+    pub group_expiry: Duration,
     /// How many streams there can be.
     pub streams_max: usize,
 }
@@ -83,7 +85,14 @@ mod tests {
 
     fn rules(expire: &[&str]) -> Rules {
         let expire = expire.iter().map(|text| Expire::parse(text).unwrap()).collect();
-        Rules { seal_after: Duration::ZERO, keep: Vec::new(), grace: Duration::ZERO, expire, streams_max: 1 }
+        Rules {
+            seal_after: Duration::ZERO,
+            keep: Vec::new(),
+            grace: Duration::ZERO,
+            group_expiry: Duration::ZERO,
+            expire,
+            streams_max: 1,
+        }
     }
 
     #[test]

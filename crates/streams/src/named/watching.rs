@@ -1,4 +1,4 @@
-//! The two tasks that watch over all named streams: one looks at their disk, and the other at their store.
+//! The tasks that watch over all named streams: they look at their disk, at their store, and at their groups of readers.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use crate::named::{NamedStreams, Shared, TAKE_OVER};
 /// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
 const ROOM_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_EVERY: Duration = Duration::from_secs(10);
+const GROUPS_EVERY: Duration = Duration::from_mins(10);
 
 pub(super) async fn watch_room(own: &Weak<Shared>) {
     while let Some(own) = own.upgrade().map(NamedStreams) {
@@ -21,6 +22,17 @@ pub(super) async fn watch_room(own: &Weak<Shared>) {
         };
         drop(blocking(look).await);
         sleep(ROOM_EVERY).await;
+    }
+}
+
+/// Lets groups expire. Their idle times are written down at each look, so the looks are rare unless the expiry is short.
+pub(super) async fn watch_groups(own: &Weak<Shared>) {
+    let expiry = || own.upgrade().map(|own| locked(&own.state).rules.group_expiry);
+    while let Some(pause) = expiry().map(|expiry| (expiry / 4).clamp(ROOM_EVERY, GROUPS_EVERY)) {
+        sleep(pause).await;
+        if let Some((own, expiry)) = own.upgrade().map(NamedStreams).zip(expiry()) {
+            let _tried_again_and_reported_by_the_logs = blocking(move || own.age_groups(pause, expiry)).await;
+        }
     }
 }
 

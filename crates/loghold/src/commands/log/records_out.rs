@@ -1,9 +1,12 @@
 //! Writes records to stdout: as a table for people, as JSON, or as nothing but their bytes.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, Write};
+use std::time::{Duration, UNIX_EPOCH};
 
 use rtrans::Record;
+use sealer::Envelope;
 use serde::Serialize;
 
 use crate::args::OutputFormat;
@@ -28,6 +31,34 @@ pub(crate) struct RecordReport<'a> {
     text: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     hex: Option<Hex<'a>>,
+    #[serde(flatten)]
+    sent: Option<SentReport<'a>>,
+}
+
+/// The key, the headers and the time that a producer of Kafka has sent along with a value.
+#[derive(Debug, Serialize)]
+struct SentReport<'a> {
+    key: Option<Cow<'a, str>>,
+    headers: Vec<(Cow<'a, str>, Option<Cow<'a, str>>)>,
+    sent_at: Option<String>,
+    tombstone: bool,
+}
+
+impl<'a> From<Envelope<'a>> for SentReport<'a> {
+    fn from(envelope: Envelope<'a>) -> SentReport<'a> {
+        let headers = envelope
+            .headers
+            .iter()
+            .map(|(name, value)| (Envelope::text_of(name), value.map(Envelope::text_of)));
+        SentReport {
+            key: envelope.key.map(Envelope::text_of),
+            headers: headers.collect(),
+            sent_at: envelope
+                .sent_at_ms
+                .map(|time| show_time(UNIX_EPOCH + Duration::from_millis(time.unsigned_abs()))),
+            tombstone: envelope.value.is_none(),
+        }
+    }
 }
 
 /// Bytes as hex digits. They are converted while they are written, because a record may be large.
@@ -59,7 +90,8 @@ pub(crate) fn print_record(
     print: PrintArguments,
     is_single: bool,
 ) -> Outcome<()> {
-    let (id, bytes, is_raw) = (record.id, &record.bytes, out.format == OutputFormat::Raw);
+    let (id, bytes, is_raw) =
+        (record.id, Envelope::value_of(record.type_no, &record.bytes), out.format == OutputFormat::Raw);
     if print.ids {
         return out.write(|| id.get(), |out, _| writeln!(out, "{id}"));
     }
@@ -82,14 +114,17 @@ pub(crate) fn print_record(
 }
 
 pub(crate) fn report(record: &Record) -> RecordReport<'_> {
-    let text = std::str::from_utf8(&record.bytes).ok();
+    let envelope = Envelope::read(record.type_no, &record.bytes);
+    let bytes = envelope.as_ref().map_or(&*record.bytes, |envelope| envelope.value.unwrap_or_default());
+    let text = std::str::from_utf8(bytes).ok();
     RecordReport {
         id: record.id.get(),
         type_no: record.type_no.0,
         appended_at: record.appended_at.map(show_time),
-        bytes: record.bytes.len(),
+        bytes: bytes.len(),
         text,
-        hex: text.is_none().then_some(Hex(&record.bytes)),
+        hex: text.is_none().then_some(Hex(bytes)),
+        sent: envelope.map(SentReport::from),
     }
 }
 

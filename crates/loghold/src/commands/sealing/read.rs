@@ -111,7 +111,7 @@ fn account(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exit {
 /// Prints a line: as JSON, or only the bytes of its record.
 fn print(out: &mut Stream, line: &Line) -> Outcome<()> {
     let bytes = match line {
-        Line::Record { record, .. } => &*record.bytes,
+        Line::Record { record, .. } => sealer::Envelope::value_of(record.type_no, &record.bytes),
         _ if out.format == OutputFormat::Raw => {
             let what = "bytes alone are printed of records only, and these are rows or a rollback";
             return Err(Failure::usage(what).hint("use -o jsonl"));

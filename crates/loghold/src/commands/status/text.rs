@@ -18,6 +18,9 @@ use crate::table_report::{PlannedTable, StreamRow, StreamsReport};
 const MISSING_SHOWN_MAX: usize = 10;
 const STREAMS_SHOWN_MAX: usize = 20;
 
+/// Of a long name, so many characters are shown at each end.
+const NAME_END_MAX: usize = 16;
+
 /// Each bar of a plot has this many minutes.
 const MINUTES_IN_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -43,12 +46,23 @@ pub(super) fn print_status(
     print(|out| writeln!(out))?;
     print_rows(format, &headings, &streams, |row| {
         let [name, _, figures @ ..] = cells(row);
-        [name, plot(&row.last_hour)].into_iter().chain(figures).collect()
+        [shortened(name), plot(&row.last_hour)].into_iter().chain(figures).collect()
     })?;
     if hidden == 0 {
         return Ok(Exit::Done);
     }
     print(|out| writeln!(out, "These are the busiest. `loghold streams` also lists the other {hidden}."))
+}
+
+/// One long name would push the figures of all streams off the screen. The names of streams are ASCII.
+fn shortened(mut name: String) -> String {
+    if name.len() > 2 * NAME_END_MAX {
+        name.replace_range(
+            name.floor_char_boundary(NAME_END_MAX)..name.ceil_char_boundary(name.len() - NAME_END_MAX + 1),
+            "…",
+        );
+    }
+    name
 }
 
 fn lines(

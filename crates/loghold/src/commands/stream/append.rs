@@ -146,7 +146,7 @@ async fn mention_misfits(client: &Client, name: &str) {
     };
     if let Some(misfits @ 1..) = answer.await.map(|stream| stream.row.misfits) {
         let values = counted(misfits, "value");
-        client.notes.say(&format!("the table has {values} in no column: `loghold stream show` says why"));
+        client.notes.say(&format!("the table has {values} in _rest or _raw: `loghold stream show` says why"));
     }
 }
 

@@ -173,7 +173,12 @@ impl Input {
     }
 
     fn faulty(&self, error: &intake::Error) -> Failure {
-        Failure::new(Exit::Usage, format!("{}: {error}", shown(&self.path)))
+        let failure = Failure::new(Exit::Usage, format!("{}: {error}", shown(&self.path)));
+        if self.is_stdin() && failure.message.contains("the JSON is broken") {
+            return failure
+                .hint("if JSON and plain text are mixed, --format lines makes a record of each line");
+        }
+        failure
     }
 }
 

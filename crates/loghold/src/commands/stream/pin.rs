@@ -7,6 +7,7 @@ use reqwest::Method;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::client::Client;
+use crate::commands::stream::report::{Stream, Whole};
 use crate::commands::stream::show::print_report;
 use crate::exit::{Exit, Outcome};
 use crate::runtime::runtime;
@@ -24,7 +25,7 @@ pub(super) fn run(
 ) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
     let request = || client.request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
-    let report = runtime()?.block_on(async {
+    let report: Whole<Stream> = runtime()?.block_on(async {
         let (mut meter, mut answer) =
             (Meter::new(&client.notes, "writing the rows again"), Box::pin(client.ask(request)));
         loop {
@@ -34,5 +35,11 @@ pub(super) fn run(
             }
         }
     })?;
+    // A pin makes the stream if there is none, so a mistyped name would go unnoticed.
+    if report.known.next == 1 {
+        client
+            .notes
+            .say(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
+    }
     print_report(&report, server, settings.format)
 }

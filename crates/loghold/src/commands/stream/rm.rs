@@ -17,7 +17,7 @@ use crate::table_report::StreamRow;
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
     let removed: Value = runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name], &[])))?;
-    client.notes.say("backups keep their copies, and so do holds that follow its store");
+    client.notes.say("backups keep their copies, and so do machines that keep chunks of its store");
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 

@@ -10,8 +10,8 @@ use serde_json::Value;
 use streams::NamedStreams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::server::budget::Budget;
 use crate::server::daemon::Daemon;
-use crate::server::http::body::Budget;
 use crate::server::http::events::Events;
 use crate::server::http::history::History;
 use crate::server::http::reply::Problem;
@@ -57,7 +57,7 @@ impl Api {
             description,
             events: Events::new(unix_ms()),
             history: Mutex::default(),
-            bodies: Budget::default(),
+            bodies: daemon.budget.clone(),
             streams: places(STREAMS_MAX),
             readers: places(READERS_MAX),
             followers: places(READERS_MAX),

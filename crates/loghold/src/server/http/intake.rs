@@ -6,8 +6,8 @@ use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use intake::{Error, Media, Packing};
 use streams::Form;
 
+use crate::server::budget::{SMALL_BYTES_MAX, Share};
 use crate::server::http::api::Api;
-use crate::server::http::body::{SMALL_BYTES_MAX, Share};
 use crate::server::http::call::blocking;
 use crate::server::http::headers::{packing, single};
 use crate::server::http::reply::Problem;

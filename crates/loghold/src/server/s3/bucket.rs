@@ -77,7 +77,7 @@ impl OpenBucket {
             let others = neighbours.map(|neighbours| Arc::clone(neighbours).lists(url));
             plain = plain.knowing_on(Arc::clone(&source.outage), pages_dir(cache_dir, &source.name)?, others);
         }
-        let state = Arc::new(BucketState::new(name.clone(), source.outage));
+        let state = Arc::new(BucketState::new(name, url, source.outage));
         let watch = || {
             let watch = Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&chosen.settings));
             let compare = keep_comparing(cache.clone(), source.name.clone(), Arc::clone(&source.store));

@@ -9,9 +9,12 @@ use futures_util::TryStreamExt;
 use host::{Clock, locked};
 use object_store::ObjectStore;
 use object_store::path::Path;
+use url::Url;
 
 use crate::health::trouble::Trouble;
 use crate::notes::{LastProblem, Notes};
+use crate::secrets::without_secrets;
+use crate::server::named;
 use crate::server::peers::layered_store::AnyStore;
 
 /// How often a bucket is asked, and how long until a second request checks whether it answers at all.
@@ -23,28 +26,35 @@ const NO_FOLDER: &str = ".loghold-none";
 
 #[derive(Debug)]
 pub(super) struct BucketState {
-    pub(super) name: String,
+    /// The words for it in a message.
+    called: String,
     pub(super) outage: Arc<Outage>,
     refused: Mutex<Option<String>>,
 }
 
 impl BucketState {
-    pub(super) fn new(name: String, outage: Arc<Outage>) -> BucketState {
-        BucketState { name, outage, refused: Mutex::default() }
+    pub(super) fn new(name: &str, url: &Url, outage: Arc<Outage>) -> BucketState {
+        // The user has not chosen the name under which the store of the streams is served.
+        let called = if name == named::BUCKET {
+            format!("the store {}", without_secrets(url.as_str()))
+        } else {
+            format!("the bucket {name}")
+        };
+        BucketState { called, outage, refused: Mutex::default() }
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let name = &self.name;
+        let called = &self.called;
         if let Some(reason) = &*locked(&self.refused) {
             let advice =
                 "Check the bucket's name, and the credentials and the endpoint in the daemon's environment.";
             return Some(Trouble::new(
                 "bucket_refuses",
-                format!("the bucket {name} cannot be read: {reason}"),
+                format!("{called} cannot be read: {reason}"),
                 advice,
             ));
         }
-        let what = format!("the bucket {name} does not answer: {}", self.outage.reason()?);
+        let what = format!("{called} does not answer: {}", self.outage.reason()?);
         Some(Trouble::new(
             "bucket_away",
             what,
@@ -64,9 +74,7 @@ impl BucketState {
                     let reason = answer.as_ref().err().map(|error| Reason::of(error).to_string());
                     last.say(
                         &notes,
-                        reason
-                            .as_ref()
-                            .map(|reason| format!("the bucket {} cannot be read: {reason}", self.name)),
+                        reason.as_ref().map(|reason| format!("{} cannot be read: {reason}", self.called)),
                     );
                     *locked(&self.refused) = reason;
                 }

@@ -23,7 +23,7 @@
  *   has_streams: boolean, tables: { table: string, rows: number | null, unsealed: number }[], engines: string | null }} Overview
  * @typedef {{ name: string, table: string, rows: number | null, rate: number, last_hour: number[], unsealed: number,
  *   lag_ms: number | null, bytes: number, misfits: number, consumer_count: number, slowest_consumer: Consumer | null }} StreamRow
- * @typedef {{ store: string, dir: string, free_bytes: number | null, engines: string | null, needs_key: boolean,
+ * @typedef {{ store: string, dir: string, free_bytes: number | null, engines: string | null, needs_key: boolean, kafka: string | null,
  *   streams: StreamRow[] }} Listing
  * @typedef {{ path: string, name: string, type: string, widened_at: number | null, is_pinned: boolean, is_renamed: boolean,
  *   misfits: number, first_misfit: number | null, mend: string | null }} Column

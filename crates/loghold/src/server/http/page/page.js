@@ -152,7 +152,8 @@ async function follow(signal) {
 function askForToken(refused) {
   const lock = /** @type {HTMLDialogElement} */ (find("#lock"));
   const field = /** @type {HTMLInputElement} */ (find("#token"));
-  const why = refused.status === 401 ? "The daemon does not know that token." : "That token may not read.";
+  const why = refused.status === 401 ? "The daemon does not know that token." : "That token lacks the scope read.";
+  write("#verdict", "The daemon asks for a token");
   write("#lock p", field.value ? why : "");
   return new Promise((resolve) => {
     lock.addEventListener("close", () => resolve(keepToken(field.value)), { once: true });

@@ -1,7 +1,7 @@
 // The records of the last hour, as one bar for each minute.
 
 import { drawn } from "./elements.js";
-import { counted, rate } from "./words.js";
+import { counted, number } from "./words.js";
 
 const HEIGHT = 100;
 
@@ -31,6 +31,6 @@ export function plot(minutes) {
 /** @param {number[]} minutes */
 export function plotInWords(minutes) {
   const all = minutes.reduce((sum, records) => sum + records, 0);
-  const busiest = `The busiest minute had ${rate(Math.max(...minutes) / 60)}.`;
+  const busiest = `The busiest minute had ${number(Math.max(...minutes))}.`;
   return all ? `${counted(all, "record")} came. ${busiest}` : "No record came.";
 }

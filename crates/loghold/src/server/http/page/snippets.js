@@ -10,13 +10,22 @@ import { element, find } from "./elements.js";
 /** How long a button says that it has copied. */
 const COPIED_MS = 2000;
 
-/** @param {string} name */
-export function forSending(name) {
+/**
+ * @param {string} name
+ * @param {import("./api.js").Listing} listing
+ * @returns {Snippets}
+ */
+export function forSending(name, { kafka }) {
+  const isSecure = location.protocol === "https:";
+  const sasl = ` -X security.protocol=sasl_${isSecure ? "ssl" : "plaintext"} -X sasl.mechanism=PLAIN -X sasl.username=me -X sasl.password=$LOGHOLD_HTTP_TOKEN`;
+  const access = hasToken() ? sasl : isSecure ? " -X security.protocol=ssl" : "";
+  const broker = kafka?.replace(/^(0\.0\.0\.0|\[::\])/, location.hostname);
   const token = hasToken() ? ' -H "Authorization: Bearer $LOGHOLD_HTTP_TOKEN"' : "";
   return {
     curl: `curl${token} -d '{"id":7,"total":19.99}' ${api()}/v1/streams/${name}/records`,
     "A file": command("append", [name, "records.json"]),
     Python: `import loghold\nloghold.Client("${api()}").stream("${name}").append({"id": 7, "total": 19.99})`,
+    ...(broker && { Kafka: `echo '{"id":7,"total":19.99}' | kcat -P -b ${broker} -t ${name}${access}` }),
   };
 }
 
@@ -54,7 +63,7 @@ export function forReading(table, { engines, needs_key: needsKey }) {
       ...load,
       "print(polars.scan_iceberg(table, storage_options=dict(table.io.properties)).head(10).collect())",
     ],
-    PyIceberg: ["# Start Python with TZ=UTC.", ...load, "print(table.scan(limit=10).to_arrow())"],
+    PyIceberg: [...load, "print(table.scan(limit=10).to_arrow())"],
     ClickHouse: [
       "SET allow_database_iceberg = 1;",
       `CREATE DATABASE lh ENGINE = DataLakeCatalog('${catalog}/v1', '${key}', '${secret}')`,

@@ -19,7 +19,7 @@ const COLUMNS_MAX = 60;
 
 /** The columns that every table has. The first is shown before the user's, and the others after them if they have a value. */
 const FIRST = ["_record"];
-const LAST = ["_rest", "_exact", "_raw", "_type", "_key", "_headers", "_sent_at", "_appended_at"];
+const LAST = ["_rest", "_exact", "_raw", "_type", "_key", "_headers", "_sent_at", "_tombstone", "_appended_at"];
 
 /** The state of the table whose rows are shown. They are only read again when it changes. */
 let rowsOf = "";
@@ -43,18 +43,21 @@ export async function drawStream(name, listing) {
     return;
   }
   const expires = stream.expire.length
-    ? `Its rows expire beyond ${stream.expire.join(" or ")}`
+    ? `It keeps at most ${stream.expire.join(" and ")} of rows`
     : "Its rows never expire";
   write("#stream .soft", `Its table is ${stream.table}. ${expires}.`);
   drawFigures(stream);
   drawColumns(stream);
   const consumers = stream.consumers.filter((consumer) => consumer.name !== SEALER);
   showConsumers("#consumers", consumers.toSorted((one, other) => other.lag - one.lag).slice(0, CONSUMERS_MAX));
-  showSnippets("#send .snippets", forSending(name));
+  showSnippets("#send .snippets", forSending(name, listing));
   showSnippets("#read .snippets", forReading(stream.table, listing));
   const state = JSON.stringify([name, stream.next, stream.rows, stream.columns, stream.erasing?.in_table]);
-  if (state !== rowsOf) {
-    if (!rowsOf.startsWith(JSON.stringify([name]).slice(0, -1))) {
+  const isOther = !rowsOf.startsWith(JSON.stringify([name]).slice(0, -1));
+  // New rows would move the text that somebody is about to copy.
+  const isSelected = getSelection()?.type === "Range" && find("#newest").contains(getSelection()?.anchorNode ?? null);
+  if (state !== rowsOf && (isOther || !isSelected)) {
+    if (isOther) {
       find("#newest").hidden = true;
     }
     /** @type {import("./api.js").Rows | Refused} */
@@ -92,7 +95,7 @@ function drawFigures(stream) {
 }
 
 /** @param {import("./api.js").Stream} stream */
-function drawColumns({ name, columns, notes, erasing }) {
+function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
   const rows = columns.map((column) => {
     const remarks = [
       column.is_pinned && "pinned",
@@ -103,7 +106,7 @@ function drawColumns({ name, columns, notes, erasing }) {
     return [column.name, column.type, misfits, remarks.filter(Boolean).join(", ")];
   });
   showTable("#columns", ["Column", "Type", "Misfits", "Remarks"], rows);
-  const unfit = columns.filter((column) => column.misfits > 0).slice(0, MISFITS_MAX);
+  const unfit = columns.filter((column) => column.misfits > 0 && left !== 0).slice(0, MISFITS_MAX);
   const findings = unfit.map(({ name: column, path, type, misfits, first_misfit: first, mend }) => {
     const values = counted(misfits, "value does", "values do");
     const what = `${values} not fit the column ${column}, whose type is ${type}.`;
@@ -113,7 +116,9 @@ function drawColumns({ name, columns, notes, erasing }) {
     return element("li", {}, element("strong", {}, what), element("p", {}, where + step), ...pin);
   });
   const erased = erasing ? ["values of erased records are still in files that wait for their removal"] : [];
-  const others = [...notes, ...erased].map((note) => element("li", {}, sentence(note)));
+  const hasLostRows = left !== null && left < next - 1 && findings.length + notes.length > 0;
+  const gone = hasLostRows ? ["these counts include the rows that have expired or been erased"] : [];
+  const others = [...notes, ...gone, ...erased].map((note) => element("li", {}, sentence(note)));
   put(find("#findings ul"), [...findings, ...others]);
   find("#findings").hidden = findings.length + others.length === 0;
 }

@@ -32,7 +32,7 @@ export function linkTo(stream, text) {
 export function drawStreams(listing, troubles) {
   const { streams } = listing;
   find("#first").hidden = streams.length > 0;
-  showSnippets("#first .snippets", forSending("orders"));
+  showSnippets("#first .snippets", forSending("orders", listing));
   const search = /** @type {HTMLInputElement} */ (find("#search"));
   search.hidden = streams.length < SEARCHED_MIN && !search.value;
   const ailing = new Set(troubles.map((trouble) => trouble.stream));

@@ -1,0 +1,297 @@
+//! `Response`: the answers of a cluster with one broker, and with one partition for each topic.
+
+use bytes::Bytes;
+
+use crate::api::OFFERED;
+use crate::write::Writer;
+use crate::{Outcome, Topics};
+
+/// The id of the only broker, and the name of its cluster.
+const BROKER: i32 = 1;
+const CLUSTER: &str = "loghold";
+
+/// It stands for a number that is not known, such as the epoch of a leader.
+const NONE: i32 = -1;
+
+/// It stands for rights that are not reported.
+const NO_OPERATIONS: i32 = i32::MIN;
+
+/// A response, which can be written in any offered version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the kinds and their fields are those of Kafka's protocol")]
+pub enum Response {
+    ApiVersions(Outcome<()>),
+    SaslHandshake(Outcome<()>),
+    SaslAuthenticate(Outcome<()>),
+    Metadata {
+        node: Node,
+        topics: Vec<(String, Outcome<()>)>,
+    },
+    CreateTopics(Vec<(String, Outcome<()>)>),
+    CreatePartitions(Vec<(String, Outcome<()>)>),
+    DeleteTopics(Vec<(String, Outcome<()>)>),
+    /// Each resource has its kind and its name.
+    DescribeConfigs(Vec<(i8, String, Outcome<Vec<Config>>)>),
+    InitProducerId(Outcome<i64>),
+    /// Each partition has the offset of the first record.
+    Produce(Topics<Outcome<i64>>),
+    Fetch(Topics<Outcome<Fetched>>),
+    /// Each partition has a time and an offset, each of which is -1 if there is none.
+    ListOffsets(Topics<Outcome<(i64, i64)>>),
+    FindCoordinator(Outcome<Node>),
+    JoinGroup(Outcome<Joined>),
+    /// It has the member's assignment.
+    SyncGroup(Outcome<Bytes>),
+    Heartbeat(Outcome<()>),
+    /// Each member has its id and its instance.
+    LeaveGroup(Vec<(String, Option<String>, Outcome<()>)>),
+    OffsetCommit(Topics<Outcome<()>>),
+    /// Each partition has its offset, or -1.
+    OffsetFetch {
+        all: Outcome<()>,
+        offsets: Topics<Outcome<i64>>,
+    },
+    /// Each group has its name and its kind.
+    ListGroups(Outcome<Vec<(String, String)>>),
+    DescribeGroups(Vec<(String, Outcome<Described>)>),
+    DeleteGroups(Vec<(String, Outcome<()>)>),
+}
+
+/// The address at which clients reach the broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// A name, or an IP address without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+/// The name and the value of a setting, which no client can change.
+pub type Config = (&'static str, String);
+
+/// The records of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fetched {
+    /// The first offset that the partition has.
+    pub start: i64,
+    /// The offset of its next record.
+    pub end: i64,
+    /// The result of a [`BatchWriter`](crate::BatchWriter).
+    pub records: Vec<u8>,
+}
+
+/// A new generation of a group, as one member gets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Joined {
+    /// Its number.
+    pub generation: i32,
+    /// The way of assigning that all members know.
+    pub protocol: String,
+    /// The id of the member that assigns.
+    pub leader: String,
+    /// The id of the member that gets this.
+    pub member: String,
+    /// Only the leader gets the members, each with its id, its instance and its wishes.
+    pub members: Vec<(String, Option<String>, Bytes)>,
+}
+
+/// The state of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Described {
+    /// One of Kafka's words for it, such as `Stable`.
+    pub state: &'static str,
+    /// Its kind, such as `consumer`.
+    pub kind: String,
+    /// Its way of assigning.
+    pub protocol: String,
+    /// Its members.
+    pub members: Vec<DescribedMember>,
+}
+
+/// The state of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedMember {
+    /// Its id.
+    pub id: String,
+    /// The name of its instance, if it is static.
+    pub instance: Option<String>,
+    /// The name of its client.
+    pub client: String,
+    /// The address that it connects from.
+    pub host: String,
+    /// Its wishes.
+    pub metadata: Bytes,
+    /// Its assignment.
+    pub assignment: Bytes,
+}
+
+impl Response {
+    /// Returns the bytes of the response, with its length in front.
+    pub fn write(&self, correlation: i32, version: i16) -> Vec<u8> {
+        let mut writer = Writer::new(correlation, version);
+        let out = &mut writer;
+        match self {
+            Response::ApiVersions(outcome) => {
+                let offered = out
+                    .code(outcome)
+                    .list(&OFFERED, |out, (api, low, high)| out.i16(*api as i16).i16(*low).i16(*high));
+                offered.unthrottled_since(1)
+            }
+            Response::SaslHandshake(outcome) => {
+                out.code(outcome).list(&["PLAIN"], |out, name| out.text(name))
+            }
+            Response::SaslAuthenticate(outcome) => {
+                out.code(outcome).why(outcome).bytes(b"").since(1, |out| out.i64(0))
+            }
+            Response::Metadata { node, topics } => metadata(out, node, topics),
+            Response::CreateTopics(topics) => {
+                out.unthrottled_since(2).list(topics, |out, (name, outcome)| {
+                    out.text(name).code(outcome).since(1, |out| out.why(outcome))
+                })
+            }
+            Response::CreatePartitions(topics) => out
+                .unthrottled_since(0)
+                .list(topics, |out, (name, outcome)| out.text(name).code(outcome).why(outcome)),
+            Response::DeleteTopics(topics) => {
+                out.unthrottled_since(1).list(topics, |out, (name, outcome)| out.text(name).code(outcome))
+            }
+            Response::DescribeConfigs(resources) => out.unthrottled_since(0).list(resources, configs),
+            Response::InitProducerId(id) => out
+                .unthrottled_since(0)
+                .code(id)
+                .i64(*id.as_ref().unwrap_or(&-1))
+                .i16(if id.is_ok() { 0 } else { -1 }),
+            Response::Produce(topics) => out.topics(topics, produced).unthrottled_since(1),
+            Response::Fetch(topics) => {
+                out.unthrottled_since(1).since(7, |out| out.i16(0).i32(0)).topics(topics, fetched)
+            }
+            Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, |out, found| {
+                let (time, offset) = found.as_ref().unwrap_or(&(-1, -1));
+                out.code(found).i64(*time).i64(*offset).since(4, |out| out.i32(NONE))
+            }),
+            Response::FindCoordinator(found) => coordinator(out.unthrottled_since(1), found),
+            Response::JoinGroup(outcome) => joined(out.unthrottled_since(2), outcome),
+            Response::SyncGroup(assignment) => {
+                out.unthrottled_since(1).code(assignment).bytes(assignment.as_deref().unwrap_or_default())
+            }
+            Response::Heartbeat(outcome) => out.unthrottled_since(1).code(outcome),
+            Response::LeaveGroup(members) => left(out.unthrottled_since(1), members),
+            Response::OffsetCommit(topics) => out.unthrottled_since(3).topics(topics, Writer::code),
+            Response::OffsetFetch { all, offsets } => out
+                .unthrottled_since(3)
+                .topics(offsets, |out, offset| {
+                    out.i64(*offset.as_ref().unwrap_or(&-1))
+                        .since(5, |out| out.i32(NONE))
+                        .text("")
+                        .code(offset)
+                })
+                .since(2, |out| out.code(all)),
+            Response::ListGroups(groups) => out
+                .unthrottled_since(1)
+                .code(groups)
+                .list(groups.as_deref().unwrap_or_default(), |out, (name, kind)| out.text(name).text(kind)),
+            Response::DescribeGroups(groups) => out.unthrottled_since(1).list(groups, described),
+            Response::DeleteGroups(groups) => {
+                out.unthrottled_since(0).list(groups, |out, (name, outcome)| out.text(name).code(outcome))
+            }
+        };
+        writer.finish()
+    }
+}
+
+fn coordinator<'w>(out: &'w mut Writer, found: &Outcome<Node>) -> &'w mut Writer {
+    let (id, host, port) =
+        found.as_ref().map_or((NONE, "", NONE), |node| (BROKER, &node.host, node.port.into()));
+    out.code(found).since(1, |out| out.why(found)).i32(id).text(host).i32(port)
+}
+
+fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<()>)]) -> &'w mut Writer {
+    out.unthrottled_since(3);
+    out.list(&[node], |out, node| {
+        out.i32(BROKER).text(&node.host).i32(node.port.into()).since(1, |out| out.nullable_text(None))
+    });
+    out.since(2, |out| out.text(CLUSTER)).since(1, |out| out.i32(BROKER));
+    out.list(topics, |out, (name, outcome)| {
+        out.code(outcome).text(name).since(1, |out| out.bool(false));
+        out.list(if outcome.is_ok() { &[0] } else { &[] }, |out, number| {
+            out.i16(0).i32(*number).i32(BROKER).since(7, |out| out.i32(NONE));
+            // These are the replicas, those that are in step, and those that are offline.
+            out.list(&[BROKER], |out, id| out.i32(*id))
+                .list(&[BROKER], |out, id| out.i32(*id))
+                .since(5, Writer::empty_list)
+        });
+        out.since(8, |out| out.i32(NO_OPERATIONS))
+    });
+    out.since(8, |out| out.i32(NO_OPERATIONS))
+}
+
+fn configs<'w>(
+    out: &'w mut Writer,
+    (kind, name, found): &(i8, String, Outcome<Vec<Config>>),
+) -> &'w mut Writer {
+    /// It says that a value comes from the broker's own settings.
+    const OF_BROKER: i8 = 4;
+    out.code(found).why(found).i8(*kind).text(name).list(
+        found.as_deref().unwrap_or_default(),
+        |out, (name, value)| {
+            let (is_read_only, is_secret, source) =
+                (true, false, if out.is_before(1) { 0 } else { OF_BROKER });
+            out.text(name)
+                .text(value)
+                .bool(is_read_only)
+                .i8(source)
+                .bool(is_secret)
+                .since(1, Writer::empty_list)
+        },
+    )
+}
+
+fn produced<'w>(out: &'w mut Writer, first: &Outcome<i64>) -> &'w mut Writer {
+    // Records keep the times that their producer has given them, and the first offset of the log is not reported.
+    out.code(first)
+        .i64(*first.as_ref().unwrap_or(&-1))
+        .since(2, |out| out.i64(-1))
+        .since(5, |out| out.i64(-1));
+    out.since(8, |out| out.empty_list().why(first))
+}
+
+fn fetched<'w>(out: &'w mut Writer, found: &Outcome<Fetched>) -> &'w mut Writer {
+    let (start, end, records) =
+        found.as_ref().map_or((-1, -1, &[][..]), |found| (found.start, found.end, &found.records));
+    // Without transactions, all records are stable, and none is aborted.
+    out.code(found)
+        .i64(end)
+        .i64(end)
+        .since(5, |out| out.i64(start))
+        .empty_list()
+        .since(11, |out| out.i32(NONE))
+        .bytes(records)
+}
+
+fn joined<'w>(out: &'w mut Writer, outcome: &Outcome<Joined>) -> &'w mut Writer {
+    let none = Joined { generation: NONE, ..Joined::default() };
+    let Joined { generation, protocol, leader, member, members } = outcome.as_ref().unwrap_or(&none);
+    out.code(outcome).i32(*generation).text(protocol).text(leader).text(member);
+    out.list(members, |out, (id, instance, wishes)| {
+        out.text(id).since(5, |out| out.nullable_text(instance.as_deref())).bytes(wishes)
+    })
+}
+
+fn left<'w>(out: &'w mut Writer, members: &[(String, Option<String>, Outcome<()>)]) -> &'w mut Writer {
+    match members {
+        [(.., outcome)] if out.is_before(3) => out.code(outcome),
+        _ => out.i16(0).list(members, |out, (id, instance, outcome)| {
+            out.text(id).nullable_text(instance.as_deref()).code(outcome)
+        }),
+    }
+}
+
+fn described<'w>(out: &'w mut Writer, (name, outcome): &(String, Outcome<Described>)) -> &'w mut Writer {
+    let none = Described::default();
+    let Described { state, kind, protocol, members } = outcome.as_ref().unwrap_or(&none);
+    out.code(outcome).text(name).text(state).text(kind).text(protocol).list(members, |out, member| {
+        out.text(&member.id).since(4, |out| out.nullable_text(member.instance.as_deref()));
+        out.text(&member.client).text(&member.host).bytes(&member.metadata).bytes(&member.assignment)
+    });
+    out.since(3, |out| out.i32(NO_OPERATIONS))
+}

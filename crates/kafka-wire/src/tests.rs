@@ -1,0 +1,140 @@
+use std::io::Write;
+
+use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, checksum};
+use proptest::collection::vec;
+use proptest::option::of;
+use proptest::prelude::*;
+
+use crate::api::OFFERED;
+use crate::*;
+
+type Owned = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
+
+fn written(records: &[Owned]) -> Vec<u8> {
+    let mut writer = BatchWriter::default();
+    for (offset, (time, key, value, headers)) in (7..).zip(records) {
+        let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
+        let record = Record { time: *time, key: key.as_deref(), value: value.as_deref(), headers };
+        assert!(writer.push(offset, &record, usize::MAX));
+    }
+    writer.finish()
+}
+
+fn read(batch: Vec<u8>, bytes_max: usize) -> Outcome<Option<Vec<Owned>>> {
+    let (Some(records), mut all) = (Batch::read(&batch.into())?.unpack(bytes_max)?, Vec::new()) else {
+        return Ok(None);
+    };
+    let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+    records.each(|record| {
+        let headers = record.headers.iter().map(|(name, value)| (name.to_vec(), owned(*value))).collect();
+        all.push((record.time, owned(record.key), owned(record.value), headers));
+        Ok(())
+    })?;
+    Ok(Some(all))
+}
+
+/// Returns the batch with other attributes and other bytes for its records, and with the right length and checksum.
+fn repacked(batch: &[u8], attributes: u8, records: &[u8]) -> Vec<u8> {
+    let mut batch = [&batch[..61], records].concat();
+    batch[22] = attributes;
+    let (len, sum) =
+        (u32::try_from(batch.len() - 12).unwrap(), checksum(CrcAlgorithm::Crc32Iscsi, &batch[21..]));
+    batch[8..12].copy_from_slice(&len.to_be_bytes());
+    batch[17..21].copy_from_slice(&sum.to_be_bytes()[4..]);
+    batch
+}
+
+fn packings(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
+    gzip.write_all(plain).and_then(|()| lz4.write_all(plain)).unwrap();
+    let block = |bytes| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
+    let blocks = plain
+        .chunks(1000)
+        .map(block)
+        .flat_map(|block| [u32::try_from(block.len()).unwrap().to_be_bytes().to_vec(), block].concat());
+    let framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01".iter().copied().chain(blocks).collect();
+    let zstd = zstd::stream::encode_all(plain, 1).unwrap();
+    [(1, gzip.finish().unwrap()), (2, block(plain)), (2, framed), (3, lz4.finish().unwrap()), (4, zstd)]
+}
+
+#[test]
+fn each_codec_unpacks_up_to_the_bound_and_not_a_byte_more() {
+    let records = vec![(5, None, Some(vec![b'x'; 5000]), Vec::new()); 3];
+    let batch = written(&records);
+    for (codec, packed) in packings(&batch[61..]) {
+        assert_eq!(
+            read(repacked(&batch, codec, &packed), batch.len() - 61),
+            Ok(Some(records.clone())),
+            "{codec}"
+        );
+        assert_eq!(read(repacked(&batch, codec, &packed), batch.len() - 62), Ok(None), "{codec}");
+        assert!(read(repacked(&batch, codec, &packed[..packed.len() / 2]), 1 << 20).is_err(), "{codec}");
+    }
+}
+
+#[test]
+fn a_batch_that_is_not_what_it_says_is_refused() {
+    let batch = written(&[(5, None, Some(b"{}".to_vec()), Vec::new())]);
+    let code = |batch| read(batch, 1000).unwrap_err().code;
+    let changed = |at: usize, byte| [&batch[..at], &[byte], &batch[at + 1..]].concat();
+    assert_eq!(code(changed(16, 1)), Code::UnsupportedForMessageFormat);
+    assert_eq!(code(changed(66, b'x')), Code::CorruptMessage);
+    assert_eq!(code(repacked(&batch, 5, &batch[61..])), Code::UnsupportedCompressionType);
+    let (two, many) = (batch[61..].repeat(2), changed(57, 0x7f));
+    for wrong in [
+        batch.repeat(2),
+        repacked(&batch, 0x10, &batch[61..]),
+        repacked(&batch, 0, &two),
+        repacked(&many, 0, &two),
+    ] {
+        assert_eq!(code(wrong), Code::InvalidRecord);
+    }
+}
+
+#[test]
+fn a_batch_takes_no_record_beyond_its_bound() {
+    let (mut writer, record) = (BatchWriter::default(), Record { value: Some(b"abc"), ..Record::default() });
+    assert!(!writer.push(0, &record, 70) && writer.is_empty());
+    assert!(writer.push(0, &record, 71) && !writer.push(1, &record, 80));
+    assert_eq!(writer.finish().len(), 71);
+}
+
+#[test]
+fn a_count_from_the_wire_reserves_nothing() {
+    let refusal = Request::read(Api::Metadata, 1, Bytes::from_static(b"\x7f\xff\xff\xff")).unwrap_err();
+    assert!(refusal.why.contains("at most 20000 items"), "{refusal}");
+}
+
+/// Returns bytes that are mostly small, so that they often pass for lengths.
+fn noise() -> impl Strategy<Value = Vec<u8>> {
+    vec(prop_oneof![6 => Just(0), 3 => 0..4_u8, 1 => any::<u8>()], 0..120)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn records_come_back_as_they_were_written(
+        records in vec((any::<i64>(), of(noise()), of(noise()), vec((noise(), of(noise())), 0..2)), 1..3)
+    ) {
+        prop_assert_eq!(read(written(&records), usize::MAX), Ok(Some(records)));
+    }
+
+    #[test]
+    fn any_request_is_read_or_refused_as_invalid(body in noise()) {
+        for (api, lowest, highest) in OFFERED {
+            for version in lowest..=highest {
+                let code = Request::read(api, version, body.clone().into()).err().map(|refusal| refusal.code);
+                prop_assert!(matches!(code, None | Some(Code::InvalidRequest)));
+            }
+        }
+    }
+
+    #[test]
+    fn any_records_are_read_or_refused_as_invalid(records in noise(), codec in 0..5_u8) {
+        let code = read(repacked(&written(&[Owned::default()]), codec, &records), 1000).err().map(|refusal| refusal.code);
+        prop_assert!(matches!(code, None | Some(Code::InvalidRecord)));
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads records and offsets for a consumer. A log shows only durable records, so no consumer gets one that a crash could take.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures_util::future::select_all;
+use kafka_wire::{BatchWriter, Code, Fetched, Fetching, Outcome, Record, Topics};
+use rtrans::{Reader, RecordRef, TransId};
+use sealer::Envelope;
+use tokio::time::{Instant, sleep_until};
+
+use crate::server::budget::Share;
+use crate::server::kafka::broker::{Caller, each, refusal};
+use crate::server::token::Scope;
+
+/// The most bytes of one response, unless its first record has more.
+const RESPONSE_BYTES_MAX: usize = 2 << 20;
+
+/// The longest wait for records.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A consumer that wants more bytes than there are gets them read again at most this often.
+const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+/// A search by time takes it for granted that no record was stamped more than this after it was appended.
+const AHEAD_MAX: Duration = Duration::from_hours(1);
+
+/// These times stand for the end and for the beginning of a partition.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// Returns records as soon as there are enough, or when the wait is over. `shares` gets the memory that they take.
+pub(super) async fn fetch(
+    caller: &Caller,
+    fetching: Fetching,
+    shares: &mut Vec<Share>,
+) -> Topics<Outcome<Fetched>> {
+    let wait = Duration::from_millis(fetching.wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
+    let (until, fetching) = (Instant::now() + wait, Arc::new(fetching));
+    let streams = fetching.topics.iter().filter_map(|(topic, _)| caller.broker.streams.find(topic).ok());
+    let mut changes: Vec<_> = streams.map(|named| named.stream().changes()).collect();
+    loop {
+        changes.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
+        let (budget, mut share, own) =
+            (&caller.broker.daemon.budget, Share::default(), Arc::clone(&fetching));
+        let found = caller.in_thread(move |caller| read_all(caller, &own)).await;
+        let parts = || found.iter().flat_map(|(_, parts)| parts).map(|(_, part)| part);
+        let bytes: usize = parts().flatten().map(|part| part.records.len()).sum();
+        let is_enough = bytes >= usize::try_from(fetching.bytes_min).unwrap_or(0).min(RESPONSE_BYTES_MAX / 2);
+        if is_enough || Instant::now() >= until || parts().any(Result::is_err) {
+            // A client that reads slowly keeps the response in memory.
+            if let Err(error) = budget.grow(&mut share, bytes).await {
+                return each(&fetching.topics, |_, _, _| Err(refusal(error.clone())));
+            }
+            shares.push(share);
+            return found;
+        }
+        drop(found);
+        sleep_until(until.min(Instant::now() + if bytes > 0 { READ_AGAIN_AFTER } else { Duration::ZERO }))
+            .await;
+        let any_change = async {
+            // A stream that was removed has no more changes.
+            if changes.is_empty()
+                || select_all(changes.iter_mut().map(|one| Box::pin(one.changed()))).await.0.is_err()
+            {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            () = any_change => {}
+            () = sleep_until(until) => {}
+        }
+    }
+}
+
+fn read_all(caller: &Caller, fetching: &Fetching) -> Topics<Outcome<Fetched>> {
+    let bytes = |count: i32| usize::try_from(count).unwrap_or(0);
+    let (mut left, mut is_first) = (bytes(fetching.bytes_max).min(RESPONSE_BYTES_MAX), true);
+    each(&fetching.topics, |topic, number, (offset, bytes_max)| {
+        let found = read(&log_of(caller, topic, number)?, *offset, (bytes(*bytes_max).min(left), is_first));
+        let found = found.map_err(|refused| {
+            if refused.code == Code::OffsetOutOfRange { refused } else { caller.told(refused) }
+        })?;
+        (left, is_first) = (left.saturating_sub(found.records.len()), is_first && found.records.is_empty());
+        Ok(found)
+    })
+}
+
+fn log_of(caller: &Caller, topic: &str, number: i32) -> Outcome<Reader> {
+    caller.expect(Scope::Read, Code::TopicAuthorizationFailed)?;
+    caller.partition(topic, number)?.stream().reader().map_err(refusal)
+}
+
+fn offset_of(id: TransId) -> i64 {
+    id.get().cast_signed() - 1
+}
+
+/// The first record of a whole response is sent however large it is, because its consumer could never get past it otherwise.
+fn read(log: &Reader, offset: i64, (bytes_max, is_first): (usize, bool)) -> Outcome<Fetched> {
+    let (first, next) = (log.first_id(), log.next_id());
+    let from = u64::try_from(offset)
+        .ok()
+        .and_then(|offset| TransId::new(offset + 1))
+        .filter(|from| (first..=next).contains(from));
+    let from = from.ok_or_else(|| Code::OffsetOutOfRange.because("the log has no such offset"))?;
+    let mut writer = BatchWriter::default();
+    'batches: for batch in log.batches(from..next) {
+        let batch = match batch {
+            Ok(batch) => batch,
+            // The next request gets the error.
+            Err(_) if !writer.is_empty() => break,
+            Err(error) => return Err(refusal(error.into())),
+        };
+        for record in batch.records() {
+            let bytes_max = if is_first && writer.is_empty() { usize::MAX } else { bytes_max };
+            if !writer.push(offset_of(record.id), &as_sent(record), bytes_max) {
+                break 'batches;
+            }
+        }
+    }
+    Ok(Fetched { start: offset_of(first), end: offset_of(next), records: writer.finish() })
+}
+
+/// A record that has come by HTTP has only a value, and the time of its append.
+fn as_sent(record: RecordRef<'_>) -> Record<'_> {
+    if let Some(Envelope { value, key, headers, sent_at_ms, .. }) =
+        Envelope::read(record.type_no, record.bytes)
+    {
+        return Record { time: sent_at_ms.unwrap_or(-1), key, value, headers };
+    }
+    let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let time = since.map_or(-1, |since| quantity::milliseconds(since).cast_signed());
+    Record { time, value: Some(record.bytes), ..Record::default() }
+}
+
+/// Returns the time and the offset of the first record at or after each time. It blocks the thread.
+pub(super) fn offsets(caller: &Caller, times: &Topics<i64>) -> Topics<Outcome<(i64, i64)>> {
+    each(times, |topic, number, time| {
+        let log = log_of(caller, topic, number)?;
+        match *time {
+            LATEST => Ok((-1, offset_of(log.next_id()))),
+            EARLIEST => Ok((-1, offset_of(log.first_id()))),
+            ..EARLIEST => {
+                Err(Code::UnsupportedVersion
+                    .because("only the beginning, the end and times can be looked up"))
+            }
+            time => search(&log, time).map_err(|error| refusal(error.into())),
+        }
+    })
+}
+
+fn search(log: &Reader, time: i64) -> Result<(i64, i64), rtrans::Error> {
+    let appended = UNIX_EPOCH
+        + Duration::from_millis(time.min(Envelope::TIMES.end).unsigned_abs()).saturating_sub(AHEAD_MAX);
+    let next = log.next_id();
+    for batch in log.batches(log.seek_time(appended)?.unwrap_or(next).min(next)..next) {
+        let found = batch?
+            .records()
+            .map(|record| (as_sent(record).time, offset_of(record.id)))
+            .find(|(own, _)| *own >= time);
+        if let Some(found) = found {
+            return Ok(found);
+        }
+    }
+    Ok((-1, -1))
+}

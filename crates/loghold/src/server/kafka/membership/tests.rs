@@ -1,0 +1,84 @@
+use super::*;
+
+const AT: fn(u64) -> Duration = Duration::from_secs;
+
+fn member(id: &str, generation: i32) -> Member {
+    Member { id: id.to_owned(), generation, ..Member::default() }
+}
+
+/// A member is silent after 10 seconds, and late after 60.
+fn asking(member: Member, protocols: &[&str]) -> Joining {
+    let protocols = protocols.iter().map(|name| ((*name).to_owned(), Bytes::new())).collect();
+    Joining { member, session_ms: 10_000, rebalance_ms: 60_000, kind: "consumer".to_owned(), protocols }
+}
+
+fn join(group: &mut Group, (known, new): (&str, &str), second: u64) -> Receiver<Outcome<Joined>> {
+    group.join(asking(member(known, -1), &["range"]), new.to_owned(), Default::default(), AT(second)).unwrap()
+}
+
+fn code<T>(outcome: Outcome<T>) -> Option<Code> {
+    outcome.err().map(|refusal| refusal.code)
+}
+
+/// Returns a group in its second generation, whose leader `a` has not assigned yet.
+fn of_two() -> Group {
+    let mut group = Group::default();
+    join(&mut group, ("", "a"), 0);
+    let mut second = join(&mut group, ("", "b"), 0);
+    assert!(second.try_recv().is_err(), "it waits for the first member");
+    assert_eq!(code(group.heartbeat(&member("a", 1), AT(0))), Some(Code::RebalanceInProgress));
+    assert_eq!(code(group.expect_may_commit(&member("a", 1), AT(0))), None);
+    let (first, second) =
+        (join(&mut group, ("a", ""), 0).try_recv().unwrap().unwrap(), second.try_recv().unwrap().unwrap());
+    assert_eq!(
+        (first.members.len(), second.members.len(), second.leader.as_str(), second.generation),
+        (2, 0, "a", 2)
+    );
+    group
+}
+
+#[test]
+fn a_member_gets_what_the_leader_assigns_and_takes_over_when_that_is_silent() {
+    let mut group = of_two();
+    let mut waiting = group.sync(&member("b", 2), Vec::new(), AT(0)).unwrap();
+    group.sync(&member("a", 2), vec![("b".to_owned(), "yours".into())], AT(0)).unwrap();
+    assert_eq!(waiting.try_recv().unwrap(), Ok("yours".into()));
+    assert_eq!(code(group.expect_may_commit(&member("a", 1), AT(0))), Some(Code::IllegalGeneration));
+    assert_eq!(code(group.expect_may_commit(&member("", -1), AT(0))), Some(Code::UnknownMemberId));
+    group.heartbeat(&member("b", 2), AT(9)).unwrap();
+    group.advance(AT(11));
+    assert_eq!(code(group.expect_may_commit(&member("a", 2), AT(11))), Some(Code::UnknownMemberId));
+    assert_eq!(join(&mut group, ("b", ""), 11).try_recv().unwrap().unwrap().leader, "b");
+}
+
+#[test]
+fn nobody_waits_for_ever_for_a_leader_that_dies_or_a_member_that_only_sends_heartbeats() {
+    let mut group = of_two();
+    let mut waiting = group.sync(&member("b", 2), Vec::new(), AT(0)).unwrap();
+    group.advance(AT(11));
+    assert_eq!(code(waiting.try_recv().unwrap()), Some(Code::RebalanceInProgress));
+    let mut third = join(&mut group, ("", "c"), 12);
+    for second in 13..=71 {
+        assert!(group.heartbeat(&member("b", 2), AT(second)).is_err() && third.try_recv().is_err());
+        group.advance(AT(second));
+    }
+    group.advance(AT(72));
+    assert_eq!(third.try_recv().unwrap().unwrap().leader, "c");
+}
+
+#[test]
+fn a_static_member_takes_the_place_of_its_earlier_self() {
+    let (mut group, instance) =
+        (Group::default(), |id| Member { instance: Some("one".to_owned()), ..member(id, 1) });
+    for id in ["old", "new"] {
+        let mut joined =
+            group.join(asking(instance(""), &["range"]), id.to_owned(), Default::default(), AT(0)).unwrap();
+        assert_eq!(joined.try_recv().unwrap().unwrap().leader, id);
+    }
+    assert_eq!(code(group.heartbeat(&instance("old"), AT(0))), Some(Code::FencedInstanceId));
+    let stranger =
+        group.join(asking(member("", -1), &["sticky"]), "other".to_owned(), Default::default(), AT(0));
+    assert_eq!(code(stranger), Some(Code::InconsistentGroupProtocol));
+    group.leave(&instance(""), AT(0)).unwrap();
+    assert!(group.is_empty());
+}

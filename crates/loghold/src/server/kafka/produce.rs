@@ -1,0 +1,161 @@
+//! Turns the batches of a producer into appends.
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use kafka_wire::{Batch, Code, Header, Outcome, Producer, Records, Response, Topics};
+use sealer::Envelope;
+use streams::{Append, Appended, Error, Form, Sequence};
+
+use crate::server::budget::Share;
+use crate::server::kafka::broker::{Caller, refusal};
+use crate::server::kafka::session::Reply;
+use crate::server::token::Scope;
+
+/// The most bytes of one batch, when it is unpacked.
+pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// Nobody knows how long a compressed batch becomes. It is unpacked with each of these bounds until it fits, so that a small
+/// one takes little of the budget.
+const UNPACKED_BYTES: [usize; 3] = [128 << 10, 2 << 20, BATCH_BYTES_MAX];
+
+/// A longer batch would keep a thread of the runtime from its other connections for more than a few milliseconds.
+const INLINE_BYTES_MAX: usize = 1 << 20;
+
+/// A record grows by at most so many bytes in its envelope, not counting its headers. It takes the others until it is written.
+const ENVELOPE_BYTES: usize = 20;
+const RECORD_OVERHEAD: usize = 64;
+
+/// Puts the batches of a request into the queues of their logs. Returns the reply, and whether the connection has to end
+/// after it.
+pub(super) async fn produce(
+    caller: &Caller,
+    header: &Header,
+    acks: i16,
+    batches: Topics<Bytes>,
+    mut shares: Vec<Share>,
+) -> (Reply, bool) {
+    let (mut queued, mut is_last) = (Vec::new(), false);
+    for (topic, parts) in batches {
+        let mut of_topic = Vec::new();
+        for (number, batch) in parts {
+            let (mut share, written) = (Share::default(), check(caller, acks, &topic, number));
+            let written = async {
+                written?;
+                enqueue(caller, &topic, &batch, &mut share).await
+            }
+            .await;
+            // The client sends this batch again. The batches that it has sent meanwhile must not overtake it.
+            is_last |= written
+                .as_ref()
+                .is_err_and(|refusal| matches!(refusal.code, Code::KafkaStorageError | Code::CorruptMessage));
+            of_topic.push((number, written));
+            shares.push(share);
+        }
+        queued.push((topic, of_topic));
+    }
+    let (caller, correlation, version) = (caller.clone(), header.correlation, header.version);
+    let reply = async move {
+        let (mut topics, mut has_failed) = (Vec::new(), false);
+        for (topic, parts) in queued {
+            let mut of_topic = Vec::new();
+            for (number, written) in parts {
+                let appended = async { written?.await.map_err(|error| caller.told(refusal(error))) }.await;
+                has_failed |= appended.is_err();
+                of_topic.push((
+                    number,
+                    appended.map(|appended| appended.first.map_or(-1, |first| first.get().cast_signed() - 1)),
+                ));
+            }
+            topics.push((topic, of_topic));
+        }
+        drop(shares);
+        // A producer that wants no response learns of a failure only by the end of its connection.
+        let response =
+            if acks == 0 { Vec::new() } else { Response::Produce(topics).write(correlation, version) };
+        (response, acks == 0 && has_failed, Vec::new())
+    };
+    (reply.boxed(), is_last)
+}
+
+fn check(caller: &Caller, acks: i16, topic: &str, number: i32) -> Outcome<()> {
+    caller.expect(Scope::Append, Code::TopicAuthorizationFailed)?;
+    if !(-1..=1).contains(&acks) {
+        return Err(caller.told(Code::InvalidRequiredAcks.because("acks is one of 0, 1 and all")));
+    }
+    caller.partition(topic, number).map(drop)
+}
+
+async fn enqueue(
+    caller: &Caller,
+    topic: &str,
+    bytes: &Bytes,
+    share: &mut Share,
+) -> Outcome<impl Future<Output = Result<Appended, Error>> + use<>> {
+    let queued = async {
+        let batch = Batch::read(bytes)?;
+        let (records, count) = (unpack(caller, &batch, share).await?, batch.count);
+        // The records are in memory as they came, in their envelopes, and as the log takes them.
+        let (size, budget) = (records.size() + count * ENVELOPE_BYTES, &caller.broker.daemon.budget);
+        budget.grow(share, 3 * size + count * RECORD_OVERHEAD).await.map_err(refusal)?;
+        let body = if size > INLINE_BYTES_MAX * 2 {
+            caller.in_thread(move |_| framed(&records, size)).await
+        } else {
+            framed(&records, size)
+        }?;
+        budget.grow(share, 2 * body.len() + count * RECORD_OVERHEAD).await.map_err(refusal)?;
+        let append = Append { type_no: Envelope::TYPE.0, form: Form::Frames, ..Append::of(body) };
+        let sequence = batch.producer.map(|Producer { id, epoch, sequence }| Sequence {
+            producer: id,
+            epoch,
+            first: sequence,
+        });
+        caller.broker.streams.enqueue(topic, append, sequence).await.map_err(refusal)
+    };
+    queued
+        .await
+        .map_err(|refused| caller.told(refused.code.because(format!("records for {topic}: {refused}"))))
+}
+
+async fn unpack(caller: &Caller, batch: &Batch, share: &mut Share) -> Outcome<Records> {
+    let too_large = || {
+        Code::MessageTooLarge
+            .because(format!("a batch has at most {} MiB when it is unpacked", BATCH_BYTES_MAX >> 20))
+    };
+    if !batch.is_packed() {
+        return batch.unpack(BATCH_BYTES_MAX)?.ok_or_else(too_large);
+    }
+    for bytes_max in UNPACKED_BYTES {
+        caller.broker.daemon.budget.grow(share, bytes_max).await.map_err(refusal)?;
+        let own = batch.clone();
+        let unpacked = if bytes_max > INLINE_BYTES_MAX {
+            caller.in_thread(move |_| own.unpack(bytes_max)).await
+        } else {
+            own.unpack(bytes_max)
+        };
+        if let Some(records) = unpacked? {
+            return Ok(records);
+        }
+    }
+    Err(too_large())
+}
+
+/// Returns the envelopes of some records, each after its length.
+fn framed(records: &Records, size: usize) -> Outcome<Vec<u8>> {
+    let mut body = Vec::with_capacity(size);
+    records.each(|record| {
+        let mut envelope = Envelope::default();
+        (envelope.key, envelope.value, envelope.headers) = (record.key, record.value, record.headers.clone());
+        envelope.sent_at_ms = Some(record.time).filter(|time| *time != -1);
+        if envelope.sent_at_ms.is_some_and(|time| !Envelope::TIMES.contains(&time)) {
+            return Err(Code::InvalidTimestamp
+                .because("a timestamp is not within the years 1970 to 9999, counted in milliseconds"));
+        }
+        let start = body.len();
+        body.extend([0; 4]);
+        envelope.write(&mut body);
+        let len = u32::try_from(body.len() - start - 4).unwrap_or(u32::MAX);
+        body.split_at_mut(start).1.split_at_mut(4).0.copy_from_slice(&len.to_le_bytes());
+        Ok(())
+    })?;
+    Ok(body)
+}
