@@ -42,7 +42,7 @@ def ask(port: int, path: str, method: str = "GET") -> Any:
 def daemon(binary: str, home: pathlib.Path) -> Iterator[tuple[int, int, int]]:
     """Gives its process id, and the ports of its API and its catalog. It keeps what the player has left."""
     api, catalog = free_port(), free_port()
-    with running([binary, "-q", "serve", str(home), "--http", str(api), "--s3", str(catalog), "--grace", "30d"], api) as pid:
+    with running([binary, "-q", "serve", str(home), "--http", str(api), "--s3", str(catalog), "--kafka", "off", "--grace", "30d"], api) as pid:
         yield pid, api, catalog
 
 

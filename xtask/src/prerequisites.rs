@@ -41,7 +41,7 @@ pub(crate) enum Gate {
     Stores,
     /// The program that compares the public items of two commits, for `prove`.
     Interface,
-    /// The engine Trino, for `prove`. It takes more than a gigabyte.
+    /// The engine Trino, which comes with Kafka's client in Java, for `prove`. It takes more than a gigabyte.
     Trino,
 }
 
@@ -54,6 +54,8 @@ enum Probe {
     SucceedsForRoot(&'static [&'static str]),
     /// The virtual environment was made from the current requirements.
     PythonPackages,
+    /// The folder of the npm packages has this one.
+    NpmPackage(&'static str),
     /// Each release of an engine has its folder.
     Engines,
 }
@@ -165,6 +167,12 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["ruby"]),
     },
     Prerequisite {
+        what: "kcat",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["kcat", "-V"]),
+        install: Install::Debian(&["kcat"]),
+    },
+    Prerequisite {
         what: "java",
         gate: Gate::External,
         probe: Probe::Succeeds(&["java", "-version"]),
@@ -205,6 +213,12 @@ const TABLE: &[Prerequisite] = &[
         gate: Gate::External,
         probe: Probe::Succeeds(&["biome", "--version"]),
         install: Install::Npm(&["@biomejs/biome@2.6.11", "typescript@7.1.2"]),
+    },
+    Prerequisite {
+        what: "kafkajs",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("kafkajs"),
+        install: Install::Npm(&["kafkajs@2.2.4"]),
     },
     Prerequisite {
         what: "cargo-deny",
@@ -348,6 +362,7 @@ impl Toolbox {
                     && wanted == files::text(&self.stamp())
                     && tools::succeeds(Command::new(self.python()).arg("--version"))
             }
+            Probe::NpmPackage(name) => self.web().join("node_modules").join(name).exists(),
             Probe::Engines => self.engines().are_there(),
         }
     }
@@ -530,6 +545,7 @@ mod tests {
                 "faketime",
                 "openssl",
                 "ruby",
+                "kcat",
                 "java",
                 "Python 3 with venv",
                 "chromium",

@@ -36,8 +36,8 @@ const RELEASED: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"]
 /// The parts that need S3 servers which `cargo xtask test` does not use.
 const OTHER_STORES: [&str; 2] = ["other stores", "real blocks from other stores"];
 
-/// The part that needs Trino.
-const TRINO: &str = "tables in Trino";
+/// The parts that need Trino, or the client of Kafka that comes with it.
+const TRINO: [&str; 2] = ["tables in Trino", "clients of Kafka"];
 
 /// All parts, in the order in which they run. `x 4` in a comment means that the tests run 4 times as often as
 /// the count says, for example once for each format and file system.
@@ -191,9 +191,14 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_FRESH_CLONES", "1")],
     },
     Part {
-        name: TRINO,
+        name: TRINO[0],
         tests: Tests::External("test_trino.py"),
         variables: &[("LOGHOLD_TRINO_ROUNDS", "30")],
+    },
+    Part {
+        name: TRINO[1],
+        tests: Tests::External("test_kafka_clients.py"),
+        variables: &[("LOGHOLD_KAFKA_JAVA", "1"), ("LOGHOLD_KAFKA_KILLS", "20")],
     },
     Part {
         // x 8: 304 cuts.
@@ -241,7 +246,7 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
             if parts.iter().any(|part| OTHER_STORES.contains(&part.name)) {
                 toolbox.provide(Gate::Stores, true)?;
             }
-            if parts.iter().any(|part| part.name == TRINO) {
+            if parts.iter().any(|part| TRINO.contains(&part.name)) {
                 toolbox.provide(Gate::Trino, true)?;
             }
             Program::build(root, &target).map(Some)

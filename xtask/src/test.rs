@@ -148,6 +148,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/growth.py",
         "bench/relay.py",
         "bench/year.py",
+        "bench/kafka.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",

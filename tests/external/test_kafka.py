@@ -1,0 +1,187 @@
+"""What Kafka's clients can rely on: records come back equal, groups, administration, tokens, and refusals."""
+
+import contextlib
+import json
+import socket
+import struct
+import subprocess
+import sys
+import typing
+from collections.abc import Iterator
+
+import pytest
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+
+from hold import RUN_SECONDS_MAX, until
+from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from test_kafka_clients import positions
+from test_named_streams import column, sealed
+
+BROKER = {"bootstrap.servers": "127.0.0.1:9092"}
+WRITER, READER = "w" * 32, "r" * 32
+
+
+def send(topic: str, *records: dict[str, typing.Any], **settings: object) -> list[int | str]:
+    """Returns the offset of each record, or the name of its error."""
+    producer, answers = Producer(BROKER | settings), []
+    for record in records:
+        producer.produce(topic, **record, on_delivery=lambda error, sent: answers.append(error.name() if error else sent.offset()))
+    assert producer.flush(RUN_SECONDS_MAX) == 0
+    return answers
+
+
+@contextlib.contextmanager
+def member(group: str, topic: str, **settings: object) -> Iterator[Consumer]:
+    consumer = Consumer(BROKER | {"group.id": group, "auto.offset.reset": "earliest", "heartbeat.interval.ms": 200} | settings)
+    consumer.subscribe([topic])
+    yield consumer
+    consumer.close()
+
+
+def take(consumer: Consumer, count: int) -> list[Message]:
+    found = consumer.consume(count, RUN_SECONDS_MAX)
+    assert [one.error() for one in found] == [None] * count
+    return found
+
+
+def refused(answers: dict[str, typing.Any]) -> KafkaError:
+    with pytest.raises(KafkaException) as caught:
+        next(iter(answers.values())).result(RUN_SECONDS_MAX)
+    return caught.value.args[0]
+
+
+def said(daemon: Daemon) -> str:
+    return (daemon.place / "serve.log").read_text()
+
+
+def test_records_come_back_equal_and_have_their_columns(idle: Daemon) -> None:
+    idle.serve("--seal-after", "1s")
+    records = [
+        {"key": "é".encode(), "value": b'{"n":1}', "headers": [("a", b"1"), ("a", b"2"), ("none", None)], "timestamp": 1_700_000_000_123},
+        {"key": b"\xff\x00", "value": None, "headers": None, "timestamp": 1_700_000_001_000},
+        {"key": b"", "value": b"", "headers": None, "timestamp": 1_700_000_002_000},
+        {"key": None, "value": b'\x00\x00\x00\x00\x07{"n":4}', "headers": None, "timestamp": 1_700_000_003_000},
+    ]
+    assert send("t", *records) == [0, 1, 2, 3]
+    for _ in ("before the seal", "after it"):
+        assert column(idle, "default.t", "_key") == ["é", r"\xff00", "", None]
+        assert column(idle, "default.t", "_tombstone") == [False, True, False, False]
+        assert column(idle, "default.t", "n") == [1, None, None, None]
+        sealed(idle)
+    assert "2023-11-14 22:13:20.123" in str(idle.ask("/v1/streams/t/rows")).replace("T", " ")
+    assert "Schema Registry" in idle.run("stream", "show", "t").stdout
+    assert idle.records("t")[0] == b'{"n":1}' and idle.run("tail", "t").stdout.startswith('{"n":1}\n')
+    with member("g", "t") as consumer:
+        found = take(consumer, 4)
+        assert [{"key": one.key(), "value": one.value(), "headers": one.headers(), "timestamp": one.timestamp()[1]} for one in found] == records
+        assert consumer.offsets_for_times([TopicPartition("t", 0, 1_700_000_001_001)], RUN_SECONDS_MAX)[0].offset == 2
+        assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 4)
+
+
+def test_a_member_takes_over_from_one_that_leaves_and_from_one_that_is_killed(daemon: Daemon) -> None:
+    send("t", *[{"value": b"%d" % n} for n in range(3)])
+    with contextlib.ExitStack() as first:
+        take(first.enter_context(member("g", "t")), 3)
+    admin = AdminClient(BROKER)
+    members = lambda: admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members  # noqa: E731
+    settings = BROKER | {"group.id": "g", "client.id": "a", "session.timeout.ms": 3000, "heartbeat.interval.ms": 200}
+    program = f"import confluent_kafka\nc = confluent_kafka.Consumer({settings})\nc.subscribe(['t'])\nwhile True: c.poll(0.1)"
+    daemon.commands.append(doomed := subprocess.Popen([sys.executable, "-c", program]))
+    until(members, "the first member has joined")
+    with member("g", "t", **{"client.id": "b"}) as second:
+        shares = lambda: sorted((one.client_id, len(one.assignment.topic_partitions)) for one in members() if one.assignment)  # noqa: E731
+        until(lambda: second.poll(0.05) or shares() == [("a", 1), ("b", 0)], "the second member waits")
+        doomed.kill()
+        doomed.wait()
+        send("t", {"value": b"3"})
+        assert [one.value() for one in take(second, 1)] == [b"3"]
+    send("t", {"value": b"4"})
+    assert "kafka.g is 1 record behind" in daemon.run("status").stdout
+
+
+def test_a_group_without_members_expires_and_one_with_a_member_stays(idle: Daemon) -> None:
+    idle.serve("--group-expiry", "2s")
+    send("t", {"value": b"1"})
+    with member("stays", "t") as staying:
+        take(staying, 1)
+        staying.commit(asynchronous=False)
+        with member("left / é", "t") as leaving:
+            take(leaving, 1)
+        admin = AdminClient(BROKER)
+        groups = lambda: sorted(one.group_id for one in admin.list_consumer_groups().result(RUN_SECONDS_MAX).valid)  # noqa: E731
+        until(lambda: staying.poll(0.05) or groups() == ["stays"], "the abandoned group is gone")
+        assert [name for name in positions(idle, "t") if name.startswith("kafka")] == ["kafka.stays"]
+
+
+def test_topics_are_made_described_and_deleted_and_the_rest_is_refused(daemon: Daemon) -> None:
+    admin = AdminClient(BROKER)
+    admin.create_topics([NewTopic("orders", 1, 1)])["orders"].result(RUN_SECONDS_MAX)
+    assert list(admin.list_topics().topics) == ["orders"] == [row["name"] for row in daemon.ask("/v1/streams")["streams"]]
+    [settings] = [answer.result(RUN_SECONDS_MAX) for answer in admin.describe_configs([ConfigResource("topic", "orders")]).values()]
+    assert (settings["cleanup.policy"].value, settings["retention.ms"].value) == ("delete", str(7 * 86_400_000))
+    for answers, name, words in [
+        (admin.create_topics([NewTopic("orders", 1)]), "TOPIC_ALREADY_EXISTS", None),
+        (admin.create_topics([NewTopic("many", 3)]), "INVALID_PARTITIONS", "exactly one partition"),
+        (admin.create_partitions([NewPartitions("orders", 2)]), "INVALID_PARTITIONS", "exactly one partition"),
+        (admin.create_topics([NewTopic("latest", 1, config={"cleanup.policy": "compact"})]), "INVALID_CONFIG", "compacted topics"),
+    ]:
+        error = refused(answers)
+        assert error.name() == name and (not words or (words in error.str() and words in said(daemon)))
+    with pytest.raises(KafkaException, match="TRANSACTIONAL_ID_AUTHORIZATION_FAILED"):
+        Producer(BROKER | {"transactional.id": "one"}).init_transactions(RUN_SECONDS_MAX)
+    assert "transactions are not offered" in said(daemon)
+    # A few kilobytes on the wire unpack to more than a batch may have.
+    large = {"compression.type": "zstd", "message.max.bytes": 100 << 20}
+    assert send("orders", {"value": bytes(20 << 20)}, **large) == ["MSG_SIZE_TOO_LARGE"]
+    admin.delete_topics(["orders"])["orders"].result(RUN_SECONDS_MAX)
+    assert daemon.ask("/v1/streams")["streams"] == []
+
+
+def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> None:
+    key, certificate = idle.place / "key.pem", idle.place / "certificate.pem"
+    words = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", "/CN=localhost"]
+    subprocess.run([*words, "-addext", "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    assert "--http-token" in idle.run("serve", idle.place / "data", "--kafka", "0.0.0.0:9092", code=2).stderr
+    tokens = idle.file("tokens", f"{WRITER} append\n{READER} read\n".encode())
+    idle.serve("--kafka", "0.0.0.0:9092", "--kafka-advertised", "localhost:9092", "--http-token", tokens, "--tls-cert", certificate, "--tls-key", key)
+
+    def using(token: str) -> dict[str, object]:
+        secure = {"bootstrap.servers": "localhost:9092", "security.protocol": "SASL_SSL", "ssl.ca.location": str(certificate)}
+        return secure | {"sasl.mechanism": "PLAIN", "sasl.username": "any", "sasl.password": token}
+
+    assert send("t", {"value": b"1"}, **using(WRITER)) == [0]
+    assert send("t", {"value": b"2"}, **using(READER)) == ["TOPIC_AUTHORIZATION_FAILED"]
+    for settings, words in [(using("x" * 32), "none of the daemon's tokens"), (using("") | {"security.protocol": "SSL"}, "needs a token"), ({}, "needs TLS")]:
+        stranger = Producer(BROKER | settings)
+        stranger.produce("t", b"3")
+        until(lambda words=words: words in said(idle), words)
+        stranger.purge()
+    with member("g", "t", **using(READER)) as consumer:
+        assert [one.value() for one in take(consumer, 1)] == [b"1"]
+        assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 1)
+        assert [broker.host for broker in consumer.list_topics().brokers.values()] == ["localhost"]
+    with member("g", "t", **using(WRITER)) as consumer:
+        assert consumer.poll(RUN_SECONDS_MAX).error().name() == "GROUP_AUTHORIZATION_FAILED"
+    admin = AdminClient(using(READER))
+    assert refused(admin.delete_topics(["t"])).name() == "TOPIC_AUTHORIZATION_FAILED"
+
+
+def test_the_daemon_runs_without_the_default_port_but_not_without_one_that_is_named(idle: Daemon) -> None:
+    with socket.create_server(("127.0.0.1", 9092)):
+        assert "9092" in idle.run("serve", idle.place / "data", "--kafka", "127.0.0.1:9092", code=1).stderr
+        idle.serve()
+        assert "Kafka's clients cannot connect" in said(idle) and idle.ask("/v1/streams")["kafka"] is None
+    idle.kill()
+    idle.serve("--kafka", "off")
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", 9092))
+
+
+def test_a_request_with_false_lengths_ends_only_its_own_connection(daemon: Daemon) -> None:
+    many_topics = struct.pack(">hhihi", 3, 1, 7, -1, 2**31 - 1)
+    for request in (struct.pack(">i", 2**31 - 1), struct.pack(">i", len(many_topics)) + many_topics, b"GET / HTTP/1.1\r\n\r\n"):
+        with socket.create_connection(("127.0.0.1", 9092), timeout=RUN_SECONDS_MAX) as connection:
+            connection.sendall(request)
+            assert connection.recv(1) == b""
+    assert send("t", {"value": json.dumps({"n": 1})}) == [0]
