@@ -110,6 +110,15 @@ def test_every_acknowledged_record_is_a_row_although_the_daemon_is_killed(idle: 
     assert finish(start(client, "consume", "t", "g", len(numbers))) == [as_read(*pair) for pair in enumerate(numbers)]
 
 
+def test_kafkajs_resets_a_group(daemon: Daemon) -> None:
+    finish(start("kafkajs", "produce", "t", "none"), range(3))
+    finish(start("kafkajs", "consume", "t", "g", 3))
+    finish(start("kafkajs", "reset", "t", "g", "earliest"))
+    assert positions(daemon, "t")["kafka.g"] in (0, None)
+    finish(start("kafkajs", "reset", "t", "g", "latest"))
+    assert "kafka.g" not in positions(daemon, "t")
+
+
 def kcat(*words: str, given: str = "") -> str:
     return subprocess.run(["kcat", "-b", "127.0.0.1:9092", *words], input=given, stdout=subprocess.PIPE, text=True, timeout=RUN_SECONDS_MAX, check=True).stdout
 

@@ -38,4 +38,10 @@ async function consume(groupId, count) {
   });
 }
 
-(verb === "produce" ? produce : consume)(...rest);
+async function reset(groupId, end) {
+  const admin = kafka.admin();
+  await admin.resetOffsets({ groupId, topic, earliest: end === "earliest" });
+  await admin.disconnect();
+}
+
+({ produce, consume, reset })[verb](...rest);

@@ -79,6 +79,17 @@ impl NamedStreams {
         Ok(status.map(|status| status.position.map_or(0, rtrans::TransId::get)))
     }
 
+    /// Removes the position of a group in one stream, if it has one.
+    ///
+    /// # Errors
+    /// Those of [`NamedStreams::get`] and of the log.
+    pub fn forget_position(&self, group: &str, stream: &str) -> Result<(), Error> {
+        if self.position_of_group(group, stream)?.is_some() {
+            self.get(stream)?.stream().change_and_wait(Change::Leave(consumer_of(group)))?;
+        }
+        Ok(())
+    }
+
     /// Removes a group with its positions. Returns whether there was one.
     ///
     /// # Errors

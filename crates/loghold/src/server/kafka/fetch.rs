@@ -27,7 +27,7 @@ const AHEAD_MAX: Duration = Duration::from_hours(1);
 
 /// These times stand for the end and for the beginning of a partition.
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 
 /// Returns records as soon as there are enough, or when the wait is over. `shares` gets the memory that they take.
 pub(super) async fn fetch(

@@ -11,6 +11,7 @@ use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
 
 use crate::server::kafka::broker::{Caller, each, random, refusal};
+use crate::server::kafka::fetch::EARLIEST;
 use crate::server::kafka::membership::{Group, rebalancing};
 use crate::server::token::Scope;
 
@@ -24,6 +25,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The kind of a group that has offsets and no members.
 const CONSUMER: &str = "consumer";
+
+/// Clients read this as the lack of an offset. They commit it, or [`EARLIEST`], to reset a group.
+const NO_OFFSET: i64 = -1;
 
 fn expect_welcome(caller: &Caller, group: &str) -> Outcome<()> {
     caller.expect(Scope::Read, Code::GroupAuthorizationFailed)?;
@@ -129,14 +133,17 @@ pub(super) fn commit(caller: &Caller, member: &Member, offsets: &Topics<i64>) ->
     let allowed = with_group(caller, &member.group, |group, now| group.expect_may_commit(member, now));
     each(offsets, |topic, number, offset| {
         allowed.clone()?;
-        caller.partition(topic, number)?;
-        let position = u64::try_from(*offset)
-            .map_err(|_| Code::OffsetOutOfRange.because("an offset is not negative"))?;
-        caller
-            .broker
-            .streams
-            .commit_group(&member.group, topic, position)
-            .map_err(|error| of_storage(caller, error))
+        let (named, streams) = (caller.partition(topic, number)?, &caller.broker.streams);
+        let commit = |position| streams.commit_group(&member.group, topic, position);
+        let done = match *offset {
+            NO_OFFSET => streams.forget_position(&member.group, topic),
+            EARLIEST => named.stream().reader().and_then(|log| commit(log.first_id().get() - 1)),
+            ..EARLIEST => {
+                return Err(caller.told(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))));
+            }
+            offset => commit(offset.unsigned_abs()),
+        };
+        done.map_err(|error| of_storage(caller, error))
     })
 }
 
@@ -150,12 +157,12 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
     let mut offsets = each(&topics, |topic, number, ()| {
         all.clone()?;
         match streams.position_of_group(group, topic) {
-            Ok(position) => Ok(position.filter(|_| number == 0).map_or(-1, u64::cast_signed)),
-            Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(-1),
+            Ok(position) => Ok(position.filter(|_| number == 0).map_or(NO_OFFSET, u64::cast_signed)),
+            Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(NO_OFFSET),
             // If the client took this for no offset, it would skip records or repeat them.
             Err(error) => {
                 all = Err(of_storage(caller, error));
-                all.clone().map(|()| -1)
+                all.clone().map(|()| NO_OFFSET)
             }
         }
     });

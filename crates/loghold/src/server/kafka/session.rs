@@ -11,7 +11,8 @@ use crate::server::kafka::{fetch, groups, produce, topics};
 use crate::server::token::{Scope, Scopes};
 
 const NO_TRANSACTIONS: &str = "transactions are not offered: leave out transactional.id";
-const NO_TOKEN: &str = "this daemon needs a token, as the password of SASL with the mechanism PLAIN";
+const NO_TOKEN: &str =
+    "this daemon needs a token that it knows, as the password of SASL with the mechanism PLAIN";
 
 /// It yields the bytes of a response, whether the connection ends after it, and the memory that is taken until it is sent.
 pub(super) type Reply = BoxFuture<'static, (Vec<u8>, bool, Vec<Share>)>;
