@@ -1,7 +1,8 @@
 """Measures the listener for Kafka's clients: durable records a second from librdkafka, beside the same batches over
 HTTP, and the time from the `send` of one record to its row in DuckDB.
 
-It needs kcat, which is librdkafka without the cost of Python.
+It needs kcat, which is librdkafka without the cost of Python. kcat still takes about one core, so the batches are also
+sent prepared, as those over HTTP are.
 """
 
 import argparse
@@ -9,21 +10,26 @@ import contextlib
 import http.client
 import json
 import pathlib
+import socket
 import statistics
+import struct
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from confluent_kafka import Producer
 
 from operators import spread
-from serve_kit import free_port, in_turns, running, timed
+from serve_kit import free_port, in_turns, running
 from serve_tables import Engine
 
 RECORDS, RECORD_BYTES = 2_000_000, 128
 # librdkafka puts so many of these records into a batch of a megabyte.
-BATCH = 7_250
+BATCH, BATCH_BYTES = 7_250, 1_000_000
+RECORDS_PATH = "/v1/streams/t/records"
+# The place of the batch in the response to a fetch of version 4, and that of the number of records in a batch.
+FETCH_HEAD_BYTES, COUNT_OF_BATCH = 49, slice(57, 61)
 LOOKS = 300
 
 
@@ -44,20 +50,53 @@ def ask(connection: http.client.HTTPConnection, method: str, path: str, body: by
     return answer.read()
 
 
-def rate(binary: str, file: pathlib.Path, bodies: list[bytes] | None) -> float:
-    """Returns the records a second of one connection: those of these bodies over HTTP, or those of the file with kcat."""
+def by_kcat(file: pathlib.Path, kafka: int) -> None:
+    subprocess.run(["kcat", "-P", "-b", f"127.0.0.1:{kafka}", "-t", "t", "-l", file], check=True)
+
+
+def by_http(bodies: list[bytes], api: int) -> None:
+    connection = http.client.HTTPConnection("127.0.0.1", api)
+    for body in bodies:
+        ask(connection, "POST", RECORDS_PATH, body)
+
+
+def exchange(kafka: int, requests: list[bytes]) -> list[bytes]:
+    """Sends requests of Kafka's protocol without waiting in between, as its clients do, and returns the responses."""
+    with socket.create_connection(("127.0.0.1", kafka)) as connection, connection.makefile("rb") as answers:
+        for request in requests:
+            connection.sendall(request)
+        return [answers.read(int.from_bytes(answers.read(4))) for _ in requests]
+
+
+def request(key: int, version: int, before: bytes, partition: bytes) -> bytes:
+    """Returns a request about the only partition of the topic."""
+    body = struct.pack(">hhih", key, version, 0, -1) + before + struct.pack(">ih1sii", 1, 1, b"t", 1, 0) + partition
+    return len(body).to_bytes(4) + body
+
+
+def prepared(binary: str, file: pathlib.Path) -> list[bytes]:
+    """Returns requests that produce the records of a file. Their batches are those that a consumer gets."""
+    requests: list[bytes] = []
+    with daemon(binary) as (kafka, _, _):
+        by_kcat(file, kafka)
+        offset = 0
+        while offset < RECORDS:
+            [fetched] = exchange(kafka, [request(1, 4, struct.pack(">iiiib", -1, 0, 1, BATCH_BYTES, 0), struct.pack(">qi", offset, BATCH_BYTES))])
+            batch = fetched[FETCH_HEAD_BYTES:]
+            offset += int.from_bytes(batch[COUNT_OF_BATCH])
+            requests.append(request(0, 3, struct.pack(">hhi", -1, -1, 30_000), len(batch).to_bytes(4) + batch))
+    return requests
+
+
+def rate(binary: str, send: Callable[[int, int], object]) -> float:
+    """Returns the records a second of a sender, which gets the ports for Kafka's clients and for HTTP."""
     with daemon(binary) as (kafka, api, _):
         connection = http.client.HTTPConnection("127.0.0.1", api)
-        ask(connection, "POST", "/v1/streams/t/records", b"{}")
-
-        def send() -> None:
-            if bodies is None:
-                subprocess.run(["kcat", "-P", "-b", f"127.0.0.1:{kafka}", "-t", "t", "-l", file], check=True)
-            for body in bodies or []:
-                ask(connection, "POST", "/v1/streams/t/records", body)
-
-        seconds = timed(send)
-        assert json.loads(ask(connection, "POST", "/v1/streams/t/records", b"{}"))["first"] == RECORDS + 2
+        ask(connection, "POST", RECORDS_PATH, b"{}")
+        began = time.monotonic()
+        send(kafka, api)
+        seconds = time.monotonic() - began
+        assert json.loads(ask(connection, "POST", RECORDS_PATH, b"{}"))["first"] == RECORDS + 2
     return RECORDS / seconds
 
 
@@ -75,7 +114,7 @@ def delays(binary: str) -> list[float]:
             times.append((engine.ask("true", number + 1) - began) * 1000)
             producer.poll(0)
         engine.close()
-        producer.flush()
+        producer.close()
     return times
 
 
@@ -89,10 +128,16 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
         file = pathlib.Path(home, "records.jsonl")
         file.write_bytes(b"".join(bodies))
-        rates = in_turns(given.rounds, {"kafka": lambda: rate(given.loghold, file, None), "http": lambda: rate(given.loghold, file, bodies)})
-    ratios = [own / other for own, other in zip(rates["kafka"], rates["http"], strict=True)]
-    print(f"HTTP: {spread(rates['http'], ',.0f')} records a second")
-    print(f"librdkafka: {spread(rates['kafka'], ',.0f')} records a second, {spread(ratios, '.2f')}x of it")
+        requests = prepared(given.loghold, file)
+        measures = {
+            "HTTP, prepared batches": lambda: rate(given.loghold, lambda _, api: by_http(bodies, api)),
+            "Kafka, prepared batches": lambda: rate(given.loghold, lambda kafka, _: exchange(kafka, requests)),
+            "Kafka, from librdkafka": lambda: rate(given.loghold, lambda kafka, _: by_kcat(file, kafka)),
+        }
+        rates = in_turns(given.rounds, measures)
+    for name, own in rates.items():
+        ratios = [one / other for one, other in zip(own, rates["HTTP, prepared batches"], strict=True)]
+        print(f"{name}: {spread(own, ',.0f')} records a second, {spread(ratios, '.2f')}x of HTTP")
     times = delays(given.loghold)
     print(f"from send to row: {statistics.median(times):.1f} ms (p50), {statistics.quantiles(times, n=100)[98]:.1f} ms (p99)")
 
