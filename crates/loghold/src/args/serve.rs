@@ -169,7 +169,7 @@ pub(crate) struct ServeArguments {
     pub(crate) stale_max: Duration,
 }
 
-/// Where Kafka's clients are listened to.
+/// The address at which the daemon listens to Kafka's clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KafkaAddress {
     At(SocketAddr),

@@ -45,7 +45,7 @@ const STILL_MAX: Duration = Duration::from_secs(30);
 /// A command that runs inside `serve`. Its fields are stable.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct JobReport {
-    /// What a sentence calls it, such as "the sealer of weather".
+    /// Its name in a sentence, such as "the sealer of weather".
     pub(super) name: String,
     pub(super) command: String,
     /// The exit code of the last run, while the command waits to be started again.
