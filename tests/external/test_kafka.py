@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from hold import RUN_SECONDS_MAX, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
@@ -77,6 +78,30 @@ def test_records_come_back_equal_and_have_their_columns(idle: Daemon) -> None:
         assert [{"key": one.key(), "value": one.value(), "headers": one.headers(), "timestamp": one.timestamp()[1]} for one in found] == records
         assert consumer.offsets_for_times([TopicPartition("t", 0, 1_700_000_001_001)], RUN_SECONDS_MAX)[0].offset == 2
         assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 4)
+
+
+def produce_numbered(*firsts: int) -> list[tuple[int, int]]:
+    """Sends batches of two records of one idempotent producer without waiting, and returns the error and the offset of each."""
+    with socket.create_connection(("127.0.0.1", 9092), timeout=RUN_SECONDS_MAX) as connection, connection.makefile("rb") as answers:
+        for first in firsts:
+            builder = DefaultRecordBatchBuilder(2, 0, False, producer_id=7, producer_epoch=0, base_sequence=first, batch_size=1 << 20)
+            for place in range(2):
+                builder.append(place, 1_700_000_000_000, None, b"%d" % (first + place), [])
+            batch = bytes(builder.build())
+            request = struct.pack(">hhihhhiih1siii", 0, 3, 0, -1, -1, -1, 1000, 1, 1, b"t", 1, 0, len(batch)) + batch
+            connection.sendall(len(request).to_bytes(4) + request)
+        return [struct.unpack_from(">hq", answers.read(int.from_bytes(answers.read(4))), 19) for _ in firsts]
+
+
+def test_a_batch_that_is_sent_again_is_stored_once_also_after_a_kill(daemon: Daemon) -> None:
+    """A kill seldom falls between a write and its answer, so this test repeats the batches itself."""
+    out_of_order = (KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
+    daemon.post("t", b"{}")
+    assert produce_numbered(0, 2, 2, 0, 6) == [(0, 1), (0, 3), (0, 3), (0, 1), out_of_order]
+    daemon.kill()
+    daemon.serve()
+    assert produce_numbered(6, 0, 2, 4) == [out_of_order, (0, 1), (0, 3), (0, 5)]
+    assert daemon.records("t") == [b"{}", *(b"%d" % number for number in range(6))]
 
 
 def test_a_member_takes_over_from_one_that_leaves_and_from_one_that_is_killed(daemon: Daemon) -> None:
