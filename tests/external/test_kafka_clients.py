@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import time
+import typing
 
 import pytest
 
@@ -26,7 +27,7 @@ CLIENTS = ["confluent-kafka", "confluent-kafka-idempotent", "kafka-python", "aio
 IDEMPOTENT = ["confluent-kafka-idempotent", "kafka-python", "java"]
 
 
-def start(client: str, *words: object) -> subprocess.Popen[str]:
+def start(client: str, *words: object, output: int | typing.IO[str] = subprocess.PIPE) -> subprocess.Popen[str]:
     variables = dict(os.environ)
     if client == "kafkajs":
         variables["NODE_PATH"] = str(pathlib.Path(shutil.which("biome") or "biome is not on PATH").parents[1])
@@ -37,7 +38,7 @@ def start(client: str, *words: object) -> subprocess.Popen[str]:
         program = [prefix / "bin/java", "-cp", f"{home}/plugin/kafka/*:{home}/lib/*", PROGRAMS / "Client.java"]
     else:
         program = [sys.executable, PROGRAMS / "python.py", client]
-    return subprocess.Popen([*program, *map(str, words)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=variables)
+    return subprocess.Popen([*program, *map(str, words)], stdin=subprocess.PIPE, stdout=output, text=True, env=variables)
 
 
 def finish(process: subprocess.Popen[str], numbers: range = range(0)) -> list[list[str]]:
@@ -47,7 +48,7 @@ def finish(process: subprocess.Popen[str], numbers: range = range(0)) -> list[li
     finally:
         process.kill()
     assert process.returncode == 0
-    return [line.split() for line in printed.splitlines()]
+    return [line.split() for line in (printed or "").splitlines()]
 
 
 def lines(numbers: range) -> str:
@@ -84,7 +85,9 @@ def test_every_acknowledged_record_is_a_row_although_the_daemon_is_killed(idle: 
     chance, each = random.Random(SEED), 1000
     idle.serve("--seal-after", "1s")
     idle.run("stream", "pin", "t", "n", "long")
-    producer = start(client, "produce", "t", "gzip")
+    # A pipe would fill up, and the client would stop sending.
+    with (idle.place / "acknowledged").open("w") as output:
+        producer = start(client, "produce", "t", "gzip", output=output)
     idle.commands.append(producer)
     assert producer.stdin
     for kill in range(KILLS):
@@ -99,7 +102,8 @@ def test_every_acknowledged_record_is_a_row_although_the_daemon_is_killed(idle: 
         idle.kill()
         idle.serve("--seal-after", "1s")
     count = 2 * KILLS * each
-    acknowledged = {int(number): int(offset) for number, offset in finish(producer)}
+    finish(producer)
+    acknowledged = dict(map(int, line.split()) for line in (idle.place / "acknowledged").read_text().splitlines())
     numbers = column(idle, "default.t", "n")
     assert sorted(acknowledged) == list(range(count))
     assert [number for number, offset in acknowledged.items() if numbers[offset] != number] == []
