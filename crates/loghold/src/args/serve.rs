@@ -91,7 +91,7 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_KAFKA", value_parser = parse_kafka)]
     pub(crate) kafka: Option<KafkaAddress>,
     #[arg(
-        help = "The address that Kafka's clients are told to connect to [default: the one that they have reached]"
+        help = "Tell Kafka's clients to connect to this address [default: the address of their first connection]"
     )]
     #[arg(help_heading = ADVANCED, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
     pub(crate) kafka_advertised: Option<Advertised>,
