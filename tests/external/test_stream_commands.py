@@ -228,3 +228,10 @@ def test_python_appends_records_and_gets_a_typed_frame(daemon: Daemon) -> None:
     assert of_stream(daemon, "web-orders", "stream.scan().select('id').collect().height") == 2002
     with pytest.raises(TypeError, match="extend"):
         orders.append([{"id": 9}])
+
+
+def test_a_pipe_that_mixes_json_and_text_is_told_the_option_that_takes_both(daemon: Daemon) -> None:
+    mixed = b'{"a":1}\npanic: x\n{"a":2}\n'
+    assert "--format lines" in daemon.run("append", "first", stdin=mixed, code=2).stderr
+    daemon.run("append", "second", "--format", "lines", stdin=mixed)
+    assert daemon.records("second") == mixed.splitlines()
