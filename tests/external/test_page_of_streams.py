@@ -11,6 +11,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
+from hold import until
 from manual import Example, run
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from test_named_streams import sealed, send
@@ -50,6 +51,13 @@ def row_of(page: Page, section: str, number: int = 0) -> dict[str, str]:
     return dict(cells.evaluate_all("cells => cells.map(cell => [cell.dataset.heading, cell.textContent])"))
 
 
+def row_with(page: Page, section: str, cells: dict[str, str]) -> dict[str, str]:
+    """Waits until the first row has these cells, and returns it. Each part of the page has a request of its own, so
+    one part may show a change seconds before another."""
+    until(lambda: cells.items() <= row_of(page, section).items(), f"{section} shows {cells}")
+    return row_of(page, section)
+
+
 def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     page = opened(browser, permissions=["clipboard-read", "clipboard-write"])
@@ -73,24 +81,23 @@ def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Da
 
 
 def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, browser: Browser) -> None:
-    idle.serve()
+    idle.serve("--seal-after", "1h")
     send(idle, "orders", *range(5000))
     idle.ask("/v1/streams/orders/records?consumer=billing")
     idle.ask("/v1/streams/orders/consumers/billing?position=4000", method="PUT")
     page = opened(browser)
     expect(page.locator("#verdict")).to_have_text("All is well: 5,000 rows in 1 stream")
-    row = row_of(page, "#streams")
-    assert (row["Rows"], row["Consumers"]) == ("5,000", "billing is 1,000 records behind") and row["To be sealed"].startswith("5,000 records, for ")
-    assert row["Last hour"] == "5,000 records came. The busiest minute had 5,000."
+    hour = "5,000 records came. The busiest minute had 5,000."
+    row = row_with(page, "#streams", {"Rows": "5,000", "Consumers": "billing is 1,000 records behind", "Last hour": hour})
+    assert row["To be sealed"].startswith("5,000 records, for ")
     assert [section for section in (*NOT_IN_USE, "#first") if page.locator(section).is_visible()] == []
 
     page.get_by_role("link", name="orders").click()
     idle.post("orders", json.dumps({"n": MARKUP, MARKUP: MARKUP, "user": {"id": 2**63 - 1}}).encode())
-    expect(page.locator("#newest tbody tr").first).to_contain_text("5001")
-    newest = row_of(page, "#newest")
+    newest = row_with(page, "#newest", {"_record": "5001"})
     assert (newest["n"], newest["user.id"], json.loads(newest["_rest"])["n"]) == ("null", str(2**63 - 1), MARKUP) and MARKUP in newest.values()
-    assert row_of(page, "#columns") == {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""}
-    assert row_of(page, "#consumers")["Still to read"] == "1,001 records"
+    row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""})
+    row_with(page, "#consumers", {"Still to read": "1,001 records"})
     assert page.locator("img").count() == 0 and page.title() == "Loghold"
 
     idle.run("stream", "rm", "orders", "--yes")
