@@ -143,7 +143,7 @@ def test_what_does_not_read_a_served_bucket_is_refused(serve, place):
     for call, words in [
         (lambda: stored.put_object(Bucket="here", Key="a.parquet", Body=b"x"), "AccessDenied"),
         (lambda: stored.delete_object(Bucket="here", Key="a.parquet"), "AccessDenied"),
-        (lambda: stored.get_object(Bucket="else", Key="a.parquet"), "NoSuchBucket"),
+        (lambda: stored.get_object(Bucket="else", Key="a.parquet"), "AccessDenied.*--bucket"),
         (lambda: stored.get_object(Bucket="here", Key="b.parquet"), "NoSuchKey"),
         (lambda: stored.get_object(Bucket="here", Key="../../etc/passwd"), "NoSuchKey"),
         (lambda: stored.get_object_acl(Bucket="here", Key="a.parquet"), "NotImplemented"),

@@ -162,7 +162,8 @@ def test_odd_keys_hide_no_others(moto, serve, place, bucket):
         moto.put("odd", key, b"" if key.endswith("/") else b"bytes")
     serving = serve("--bucket", "odd")
     found = client(serving.address).list_objects_v2(Bucket="odd")["Contents"]
-    assert [(each["Key"], each["Size"]) for each in found] == [("d/ok.parquet", 5)]
+    assert [(each["Key"], each["Size"]) for each in found] == [("d/", 0), ("d/ok.parquet", 5)]
+    until(lambda: "not plain paths" in serving.running.said(), "a key that is left out is printed")
     folders = client(serving.address).list_objects_v2(Bucket="odd", Delimiter="/")["CommonPrefixes"]
     assert [each["Prefix"] for each in folders] == ["d/"]
 

@@ -84,12 +84,12 @@ class Faulty:
 
 def write_layout(path, number, layout):
     """Writes the same rows in another order and with other row groups. So mixed bytes of two versions are
-    either no table or a wrong one."""
+    either no table or a wrong one. `test_copy_versions.py` has files whose offsets repeat."""
     path.parent.mkdir(parents=True, exist_ok=True)
     rows = list(range(number * ROWS, (number + 1) * ROWS))
     random.Random(layout).shuffle(rows)
     table = pyarrow.table({"n": rows, "text": [f"{n * 2654435761 % 2**32:032x}" for n in rows]})
-    pyarrow.parquet.write_table(table, path, row_group_size=ROWS // (2 + layout % 5), compression="none")
+    pyarrow.parquet.write_table(table, path, row_group_size=ROWS // (2 + layout % 5) + layout, compression="none")
 
 
 def test_a_list_that_breaks_off_is_asked_for_again(binary, moto, place):

@@ -159,6 +159,11 @@ const PARTS: &[Part] = &[
         variables: &[("LOGHOLD_MOVES_SECONDS", "600")],
     },
     Part {
+        name: "a copy of many keys and moving files",
+        tests: Tests::External("test_copy_limits.py test_copy_versions.py"),
+        variables: &[("LOGHOLD_MANY_KEYS", "500000"), ("LOGHOLD_MOVES_SECONDS", "300")],
+    },
+    Part {
         // Ten workers, two with wrong clocks, and four of them are disturbed five times. Then an hour without a
         // store, on a clock that runs 30 times as fast. The second file has full disks and stopped planners.
         name: "machines of a fleet",

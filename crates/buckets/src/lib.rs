@@ -8,12 +8,15 @@
 //! # Ok::<(), buckets::WrongSettings>(())
 //! ```
 
+mod lists;
 mod outage;
-mod plain_keys;
+mod page;
 mod profile;
 mod reader;
 mod reason;
+mod stored;
 mod trust;
+mod verbatim;
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,10 +30,14 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 use url::Url;
 
-pub use outage::Outage;
+pub use lists::Lists;
+pub use outage::{Outage, probe};
+pub use page::{Line, Listed, Page, Query, plain_path, split_page};
 pub use reader::{Away, FromMemory, Reader};
-pub use reason::Reason;
+pub use reason::{ITSELF, Reason};
+pub use stored::Stored;
 pub use trust::{Trust, is_http_allowed};
+pub use verbatim::OWN_VIA;
 
 /// The schemes of URLs that name a bucket.
 pub const SCHEMES: [&str; 4] = ["s3", "gs", "az", "abfs"];
@@ -53,6 +60,9 @@ const ENDPOINTS: [&str; 9] = [
 ];
 const THE_ENDPOINT: &str = "the endpoint";
 
+/// The settings that may name the endpoint of S3. Of those that are set, the first counts.
+const S3_ENDPOINTS: [&str; 3] = ["aws_endpoint_url_s3", "aws_endpoint_url", "aws_endpoint"];
+
 /// The library limits a whole request to 30 s, however large it is. The sender of a request knows its size,
 /// and limits it.
 const REQUEST_MAX: &str = "1day";
@@ -69,7 +79,7 @@ pub struct Settings {
 pub struct Access<C = Trust> {
     /// How long a store may send nothing during a request; `None` for no limit.
     pub silence_max: Option<Duration>,
-    /// Replaces the endpoint of the settings.
+    /// Replaces the endpoint of the settings, whichever variable names that.
     pub endpoint: Option<String>,
     /// How often and how long a request is repeated.
     pub retry: RetryConfig,
@@ -124,6 +134,25 @@ impl Settings {
         bucket: &str,
         access: Access<C>,
     ) -> Result<Arc<dyn ObjectStore>, WrongSettings> {
+        self.open_with_lists(scheme, bucket, access).map(|(store, _)| store)
+    }
+
+    /// Returns the endpoint of S3 that the variables name, if they do.
+    pub fn s3_endpoint(&self) -> Option<&str> {
+        let value = |name: &&str| self.variables.iter().rfind(|(known, _)| known == name);
+        S3_ENDPOINTS.iter().find_map(value).map(|(_, value)| value.as_str())
+    }
+
+    /// Like [`Settings::open`], and also returns the bucket's lists. They need [`Trust`] as the connector.
+    ///
+    /// # Errors
+    /// As for [`Settings::open`].
+    pub fn open_with_lists<C: HttpConnector>(
+        &self,
+        scheme: &str,
+        bucket: &str,
+        access: Access<C>,
+    ) -> Result<(Arc<dyn ObjectStore>, Lists), WrongSettings> {
         let profile = if scheme == "s3" { profile::settings(&self.variables) } else { Ok(Vec::new()) };
         let profile = profile.map_err(WrongSettings)?;
         let silence_max = access.silence_max.map(|time| format!("{}ms", time.as_millis()));
@@ -132,7 +161,12 @@ impl Settings {
         let mut settings = vec![("timeout", REQUEST_MAX)];
         settings.extend(silence_max.iter().map(|time| ("read_timeout", time.as_str())));
         settings.extend(given.map(|(name, value)| (name.as_str(), value.as_str())));
-        settings.extend(access.endpoint.iter().map(|endpoint| (THE_ENDPOINT, endpoint.as_str())));
+        if let Some(endpoint) = &access.endpoint {
+            settings.retain(|(name, _)| !S3_ENDPOINTS.contains(name));
+            settings.push((THE_ENDPOINT, endpoint));
+        } else if let Some(endpoint) = self.s3_endpoint() {
+            settings.push(("aws_endpoint_url_s3", endpoint));
+        }
         if let Some(reason) = settings.iter().find_map(|(name, value)| flaw(name, value)) {
             return Err(WrongSettings(reason));
         }
@@ -150,7 +184,8 @@ impl Settings {
                     .$with_bucket(bucket)
                     .with_retry(access.retry)
                     .with_http_connector(access.connector);
-                builder.build().map(|store| Arc::new(store) as Arc<dyn ObjectStore>).ok()
+                let store = builder.build().map(Arc::new).ok();
+                store.map(|store| (Arc::clone(&store) as Arc<dyn ObjectStore>, Lists::new(store)))
             }};
         }
         let opened = match scheme {

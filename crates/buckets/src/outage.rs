@@ -96,6 +96,11 @@ impl Outage {
         age <= self.memory_max
     }
 
+    /// Returns how old an answer from memory may be. `None` if the store is never away.
+    pub fn memory_max(&self) -> Option<Duration> {
+        self.is_possible.then_some(self.memory_max)
+    }
+
     /// Counts a request that was answered from memory.
     pub fn count_from_memory(&self) {
         self.from_memory.fetch_add(1, Ordering::Relaxed);
@@ -108,6 +113,7 @@ impl Outage {
 
     /// Sends a request to the store. Returns `None` while the store does not answer. If `call` takes longer
     /// than `patience`, it is waited for as long as the store answers `probe`, which should cost it nothing.
+    /// If `call` fails while the store answers other requests, the error is the caller's alone.
     /// `now` is a clock that never goes back.
     pub async fn ask<T, P, A>(
         &self,
@@ -136,8 +142,8 @@ impl Outage {
         loop {
             let (is_silent, reason) = tokio::select! {
                 biased;
-                answer = &mut call => match &answer {
-                    Err(error) if is_trouble(&answer) => (false, Reason::of(error).to_string()),
+                answer = &mut call => match trouble(&answer) {
+                    Some(reason) if !self.is_there(&probe).await => (false, reason.to_string()),
                     _ => {
                         *self.silent_until() = None;
                         return Some(answer);
@@ -166,12 +172,24 @@ impl Outage {
         }
     }
 
+    /// Returns true if the store answers a request that concerns no object. The quick client does not repeat
+    /// it, so a store that fails everything is soon known to be away.
+    async fn is_there<P, A>(&self, other: &impl Fn() -> P) -> bool
+    where
+        P: Future<Output = Result<A, Error>>,
+    {
+        match &self.quick {
+            Some(quick) => answers(&|| probe(&**quick)).await,
+            None => answers(other).await,
+        }
+    }
+
     /// Returns after two seconds if the store answers nothing at all, and never returns otherwise. A store that
     /// is only slow may still answer later.
     pub async fn silence(&self) {
         tokio::time::sleep(REACH_AFTER).await;
         if let Some(quick) = &self.quick
-            && tokio::time::timeout(SILENT_AFTER, quick.head(&Path::from(NO_OBJECT))).await.is_err()
+            && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
         {
             // By then it is known whether the store is away.
             *self.silent_until() = Some(Instant::now() + ASK_EVERY);
@@ -193,7 +211,7 @@ impl Outage {
     async fn unreached(&self) -> String {
         tokio::time::sleep(REACH_AFTER).await;
         if let Some(quick) = &self.quick
-            && let Err(error) = quick.head(&Path::from(NO_OBJECT)).await
+            && let Err(error) = probe(&**quick).await
         {
             let reason = Reason::of(&error);
             // A status is an answer, and so is a refusal.
@@ -261,11 +279,21 @@ where
     P: Future<Output = Result<A, Error>>,
 {
     let answer = tokio::time::timeout(ANSWER_MAX, probe()).await;
-    answer.is_ok_and(|answer| !is_trouble(&answer))
+    answer.is_ok_and(|answer| trouble(&answer).is_none())
 }
 
-fn is_trouble<T>(answer: &Result<T, Error>) -> bool {
-    answer.as_ref().is_err_and(|error| Reason::of(error).is_transient())
+/// Returns the reason of an error that may pass.
+fn trouble<T>(answer: &Result<T, Error>) -> Option<Reason> {
+    answer.as_ref().err().map(Reason::of).filter(Reason::is_transient)
+}
+
+/// Sends the request that shows whether a store answers. It concerns none of the store's objects, so no single
+/// object can make the store seem away.
+///
+/// # Errors
+/// A store that answers has no such object, or refuses the request.
+pub async fn probe(store: &dyn ObjectStore) -> Result<(), Error> {
+    store.head(&Path::from(NO_OBJECT)).await.map(drop)
 }
 
 #[cfg(test)]
@@ -295,6 +323,17 @@ mod tests {
         assert_eq!(ask(13, 0, 0).await, (false, 0));
         assert_eq!(ask(22, 4, 1).await, (true, 5));
         assert_eq!(ask(23, 4, 60).await, (true, 4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_request_that_fails_is_no_outage() {
+        let outage = Outage::default();
+        let fails = async || Err::<(), _>(Error::Generic { store: "S3", source: "it broke off".into() });
+        let answer = outage.ask(Duration::default, ANSWER_MAX, fails(), async || Ok(())).await;
+        assert!(answer.is_some_and(|answer| answer.is_err()) && !outage.is_away());
+        assert!(
+            outage.ask(Duration::default, ANSWER_MAX, fails(), fails).await.is_none() && outage.is_away()
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,9 @@ pub struct Reason {
 }
 
 /// The meaning of codes of S3, Google and Azure, where the status alone says too little.
-const CODES: [(&[&str], &str); 6] = [
+const CODES: [(&[&str], &str); 8] = [
+    (&["InvalidObjectState"], "the object is archived: restore it first"),
+    (&[ITSELF], "the endpoint of the buckets leads to this daemon itself: name their real one with --source"),
     (&["NoSuchBucket", "ContainerNotFound"], "there is no such bucket"),
     (
         &["PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"],
@@ -33,6 +35,17 @@ const CODES: [(&[&str], &str); 6] = [
     ),
     (&["AccessDenied", "AuthorizationFailure"], FORBIDDEN),
 ];
+/// The code with which the daemon refuses a request that it has sent itself.
+pub const ITSELF: &str = "RequestLoop";
+/// Words of the library for an answer that breaks the protocol. The next one would be the same.
+const MISFORMED: [&str; 5] = [
+    "non UTF-8",
+    "non-ASCII",
+    "Invalid last modified",
+    "non-partial response",
+    "Header missing from response",
+];
+const NOT_UNDERSTOOD: &str = "the headers of the store's answer are not understood";
 const ANOTHER_REGION: &str = "the bucket is in another region: set AWS_REGION";
 const KEYS: &str =
     "S3 takes AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
@@ -66,6 +79,9 @@ impl Reason {
                 "the store cannot do this".to_owned()
             }
             (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
+            (None, None, _) if MISFORMED.iter().any(|words| text.contains(words)) => {
+                NOT_UNDERSTOOD.to_owned()
+            }
             (None, Some(_), _) => "the store fails".to_owned(),
             (None, None, _) => match innermost(error) {
                 // The text has the URL, and every service that gives credentials has one of these words in its own.
@@ -82,11 +98,11 @@ impl Reason {
             },
         };
         let is_transient = match status {
-            Some(status) => matches!(status, 408 | 425 | 429 | 500..),
+            Some(status) => matches!(status, 408 | 425 | 429 | 500 | 502..=504 | 506..),
             // A response with a code but no status began with 200, and then reported a failure.
             None => {
                 matches!(error, Store::Generic { .. })
-                    && ![ANOTHER_REGION, PLAIN_HTTP].contains(&what.as_str())
+                    && ![ANOTHER_REGION, PLAIN_HTTP, NOT_UNDERSTOOD].contains(&what.as_str())
             }
         };
         Reason { what, status, code: code.map(str::to_owned), is_transient }
@@ -95,6 +111,11 @@ impl Reason {
     /// Returns the status of the response, if there was one.
     pub fn status(&self) -> Option<u16> {
         self.status
+    }
+
+    /// Returns the store's code for the error, such as `NoSuchBucket`, if it has sent one.
+    pub fn code(&self) -> Option<&str> {
+        self.code.as_deref()
     }
 
     /// Returns true if the same request may succeed later, without any change by a person.

@@ -9,7 +9,7 @@ use object_store::{Certificate, ClientConfigKey, ClientOptions, Result};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
 
-use crate::plain_keys::PlainKeys;
+use crate::verbatim::Verbatim;
 
 /// Connects as the settings of a bucket say, and trusts further authorities in addition to those of the
 /// system.
@@ -54,7 +54,7 @@ impl Trust {
         for certificate in self.authorities.certificates() {
             options = options.with_root_certificate(Certificate::from_der(certificate)?);
         }
-        Ok(HttpClient::new(PlainKeys::new(ReqwestConnector::default().connect(&options)?)))
+        Ok(HttpClient::new(Verbatim::new(ReqwestConnector::default().connect(&options)?)))
     }
 }
 
@@ -75,7 +75,7 @@ impl HttpConnector for Trust {
         if self.is_impatient {
             builder = builder.tcp_user_timeout(ACKNOWLEDGED_MAX);
         }
-        Ok(HttpClient::new(PlainKeys::new(HttpClient::new(builder.build().map_err(wrong)?))))
+        Ok(HttpClient::new(Verbatim::new(HttpClient::new(builder.build().map_err(wrong)?))))
     }
 }
 

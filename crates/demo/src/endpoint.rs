@@ -8,7 +8,7 @@ use buckets::Access;
 use object_cache::{Cache, CacheOptions, CachedStore};
 use object_store::memory::InMemory;
 use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
 use quantity::show_bytes;
 use s3_endpoint::{Bucket, Endpoint};
 use tokio::net::TcpListener;
@@ -19,7 +19,7 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     bucket.put(&key(), object.clone().into()).await?;
     let cache = Cache::open(dir, CacheOptions::default())?;
     let store = CachedStore::new(&cache, "memory://demo", Arc::clone(&bucket) as Arc<dyn ObjectStore>);
-    let endpoint = Endpoint::new([("demo".to_owned(), Bucket::sorted(Arc::new(store)))]);
+    let endpoint = Endpoint::new([("demo".to_owned(), Bucket::new(Arc::new(store)))]);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}", listener.local_addr()?);
     let bytes = tokio::select! {
@@ -32,7 +32,7 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     let (read, fetched) = (show_bytes(object.len() as u64), show_bytes(cache.counters().source_bytes));
     Ok(format!(
         "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nit was replaced in the middle of \
-         the second reading, which got the rest of what it began"
+         the second reading, which named its version and got the rest of it"
     ))
 }
 
@@ -51,9 +51,11 @@ async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let access = Access { endpoint: Some(address.to_owned()), ..Access::default() };
     let client = buckets::Settings::from_variables(settings).open("s3", "demo", access)?;
-    let len = client.get(&key()).await?.bytes().await?.len() as u64;
+    let first = client.get(&key()).await?;
+    let (if_match, len) = (first.meta.e_tag.clone(), first.bytes().await?.len() as u64);
     let mut bytes = client.get_range(&key(), 0..len / 2).await?.to_vec();
     bucket.put(&key(), vec![0; bytes.len()].into()).await?;
-    bytes.extend(client.get_range(&key(), len / 2..len).await?);
+    let rest = GetOptions { range: Some((len / 2..len).into()), if_match, ..GetOptions::default() };
+    bytes.extend(client.get_opts(&key(), rest).await?.bytes().await?);
     Ok(bytes)
 }

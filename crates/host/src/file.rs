@@ -157,6 +157,16 @@ impl File {
         Some(i128::from(stat.st_ctime) * 1_000_000_000 + i128::from(stat.st_ctime_nsec))
     }
 
+    /// Returns the length of the file and when its bytes were last written, if that is known. Unlike
+    /// [`File::changed_ns`], this stays the same when the file is renamed or removed.
+    pub fn written(&self) -> Option<(u64, std::time::SystemTime)> {
+        let stat = rustix::fs::fstat(self.content.fd()?).ok()?;
+        let seconds = std::time::Duration::from_secs(stat.st_mtime.unsigned_abs());
+        let epoch = std::time::UNIX_EPOCH;
+        let time = if stat.st_mtime < 0 { epoch.checked_sub(seconds) } else { epoch.checked_add(seconds) };
+        Some((u64::try_from(stat.st_size).ok()?, time? + std::time::Duration::from_nanos(stat.st_mtime_nsec)))
+    }
+
     /// Cuts the file, or extends it with zeros that take no disk space.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.content.set_len(len).map_err(|cause| self.failed("set the length of", cause))

@@ -7,6 +7,7 @@
 mod host;
 mod server;
 mod socket;
+mod stall;
 mod times;
 
 pub use crate::host::{header, is_this_machine, without_port};

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
 use crate::socket::Socket;
+use crate::stall::Impatient;
 use crate::times::Times;
 
 /// The most connections at the same time, if the process may have enough files. When there are so many, each
@@ -102,12 +103,19 @@ impl Tls {
 pub struct Server {
     tls: Option<Tls>,
     times: Times,
+    stall_max: Option<Duration>,
 }
 
 impl Server {
     /// Uses TLS for all connections if there is a certificate.
     pub fn new(tls: Option<Tls>) -> Server {
-        Server { tls, times: Times::default() }
+        Server { tls, times: Times::default(), stall_max: None }
+    }
+
+    /// Closes a connection whose client takes no byte of a response for this long.
+    #[must_use]
+    pub fn with_stall_max(self, stall_max: Duration) -> Server {
+        Server { stall_max: Some(stall_max), ..self }
     }
 
     /// Whether the process reads the bytes of responses, to encrypt them. A [`host::Sendable`] is not for that.
@@ -149,7 +157,8 @@ impl Server {
             };
             match accepted {
                 Ok(socket) => {
-                    let (Server { tls, times }, answer) = (self.clone(), answer.clone());
+                    let (Server { tls, times, stall_max }, answer) = (self.clone(), answer.clone());
+                    let socket = Impatient::new(socket, stall_max);
                     let ending = ending.subscribe();
                     connections.spawn(async move {
                         if let Some(tls) = tls {

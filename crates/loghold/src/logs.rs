@@ -11,7 +11,7 @@ use crate::args::GlobalArguments;
 use crate::output::{json_line, note_line, print_message, says_json};
 
 /// The crates whose events are shown.
-const OURS: [&str; 4] = ["data_manager", "host", "loghold", "streams"];
+const OURS: [&str; 6] = ["buckets", "data_manager", "host", "loghold", "object_cache", "streams"];
 
 /// Shows the events of these crates from now on.
 pub(crate) fn show(arguments: &GlobalArguments) {

@@ -2,31 +2,43 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, UnexpectedEof};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
-use bytes::Bytes;
 use host::{Clock, DirLock, Disk, LockError, locked};
-use object_store::ObjectMeta;
-use object_store::path::Path as ObjectPath;
 
-use crate::entry::{Entry, Held, Identity, NAME_LEN, used, victims};
+use crate::buffers::Buffers;
+use crate::entry::{Entry, Identity, NAME_LEN};
 use crate::journal::{Journal, Noted};
+use crate::room::{Held, PAGE_BYTES, room_of, used, victims};
 
 /// The default for `free_bytes_min`. On a small disk it is a tenth of the disk instead. The byte above 1 GiB
 /// distinguishes the default from 1 GiB as a caller's choice, which counts on every disk.
 const FREE_BYTES_MIN: u64 = (1 << 30) + 1;
 const SMALL_DISK_SHARE: u64 = 10;
 
+/// The journal has this share of the cache, but no more than the bytes that it needs for all known objects.
+const JOURNAL_SHARE: u64 = 32;
+const JOURNAL_BYTES_MAX: u64 = 64 << 20;
+
+/// Entries leave this much more of the disk free, or this share of a small one. So the journal can grow while
+/// they fill the disk.
+const MARGIN_BYTES: u64 = 1 << 20;
+const MARGIN_SHARE: u64 = 64;
+
+/// This many entries of earlier processes are counted before the cache is open. A thread counts the others.
+const COUNTED_AT_ONCE: usize = 1_000;
+
 /// How much room a cache may take.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CacheOptions {
-    /// The highest number of bytes of objects. What is read beyond that replaces what was read long ago.
+    /// The most bytes that its files take on the disk, where even a tiny object takes 12 KiB. What is read
+    /// beyond that replaces what was read long ago.
     pub bytes_max: u64,
     /// How many bytes stay free on the disk. What would need them is not kept.
     pub free_bytes_min: u64,
@@ -49,6 +61,8 @@ pub struct Counters {
     pub local_bytes: u64,
     /// Bytes of objects that are in the cache now.
     pub held_bytes: u64,
+    /// Bytes that the files of these objects take on the disk.
+    pub disk_bytes: u64,
 }
 
 /// Keeps the objects that are read in a directory of its own. Cloning is cheap.
@@ -88,8 +102,8 @@ pub(crate) struct Shared {
     bytes_max: AtomicU64,
     local_bytes: AtomicU64,
     journal: Journal,
-    /// What the previous process noted in the journal.
-    recent_reads: Vec<Noted>,
+    /// Whether a failure to create an entry was logged. One line is enough.
+    has_warned: AtomicBool,
     _lock: DirLock,
 }
 
@@ -97,15 +111,21 @@ pub(crate) struct Shared {
 struct Entries {
     by_name: HashMap<String, Held>,
     bytes: u64,
+    /// The room that they take.
+    room: u64,
+    /// The room for bytes that are being written.
+    promised: u64,
     /// Entries that were removed while somebody reads them. Their files take room until they are closed.
     leaving: Vec<(Weak<Entry>, u64)>,
+    /// Whether those of earlier processes are counted. Until then it is not known how much room is left, so
+    /// nothing new is kept.
+    are_counted: bool,
 }
 
-impl Held {
-    fn new(entry: &Entry) -> io::Result<Held> {
-        let (object, bytes, usage) = (entry.identity.object(), entry.held_bytes()?, entry.last_use()?);
-        Ok(Held { object, bytes, usage, entry: Weak::new(), verified: entry.verified.clone() })
-    }
+fn held(entry: &Entry) -> io::Result<Held> {
+    let (object, size) = (entry.identity.object(), entry.identity.size);
+    let (bytes, usage, verified) = (entry.held_bytes()?, entry.last_use()?, entry.verified.clone());
+    Ok(Held { object, size, bytes, usage, entry: Weak::new(), verified })
 }
 
 impl Cache {
@@ -125,10 +145,11 @@ impl Cache {
                 io::Error::new(io::ErrorKind::WouldBlock, format!("{}: {held}", disk.root().display()))
             }
         })?;
-        let (journal, recent_reads) = Journal::open(&disk, unix_s(&clock))?;
+        let journal = Journal::open(&disk, journal_room(options.bytes_max), unix_s(&clock))?;
+        let mut names = entry_names(&disk)?;
         let shared = Shared {
             journal,
-            recent_reads,
+            has_warned: AtomicBool::new(false),
             disk,
             clock,
             bytes_max: AtomicU64::new(options.bytes_max),
@@ -140,15 +161,24 @@ impl Cache {
             _lock: lock,
         };
         let (shared, is_over) = (Arc::new(shared), Arc::new(AtomicBool::new(false)));
+        let others = names.split_off(names.len().min(COUNTED_AT_ONCE));
+        shared.count(names, &is_over, others.is_empty());
         let (looked, is_ended) = (Arc::clone(&shared), Arc::clone(&is_over));
         let thread = std::thread::Builder::new().name("object-cache".to_owned());
-        let thread = thread.spawn(move || scan_entries(&looked, &is_ended))?;
-        Ok(Cache { _scan: Arc::new(ScanThread { is_over, thread: Some(thread) }), shared })
+        let thread =
+            (!others.is_empty()).then(|| thread.spawn(move || looked.count(others, &is_ended, true)));
+        Ok(Cache { _scan: Arc::new(ScanThread { is_over, thread: thread.transpose()? }), shared })
     }
 
-    /// Changes the most bytes that it keeps. If it has more, they go when the next object needs room.
+    /// Changes the most bytes that it keeps. If it has more, they go now, which blocks the thread.
     pub fn set_bytes_max(&self, bytes_max: u64) {
         self.shared.bytes_max.store(bytes_max, Ordering::Relaxed);
+        self.shared.make_room(&mut self.shared.entries(), "", 0);
+    }
+
+    /// Returns true if this many bytes can be written to its disk, without taking those that have to stay free.
+    pub fn has_free(&self, bytes: u64) -> bool {
+        self.shared.lacking_on_disk(bytes, 0) == 0
     }
 
     /// Removes all versions of the objects whose keys `is_unwanted` chooses. `store` is the name of a
@@ -160,8 +190,7 @@ impl Cache {
     /// Those of the disk.
     pub fn remove_where(&self, store: &str, mut is_unwanted: impl FnMut(&str) -> bool) -> io::Result<()> {
         let Shared { disk, .. } = &*self.shared;
-        let names = disk.list(Path::new(""))?.into_iter().filter_map(|found| found.name.into_string().ok());
-        for name in names.filter(|name| name.len() == NAME_LEN) {
+        for name in entry_names(disk)? {
             let identity = match Entry::open(disk, &name) {
                 Ok(entry) => entry.identity,
                 // It is being made or removed, and has no bytes of an object.
@@ -177,30 +206,30 @@ impl Cache {
 
     /// Returns what the cache has done, and how much it holds.
     pub fn counters(&self) -> Counters {
+        let entries = self.shared.entries();
         Counters {
             source_bytes: self.shared.source_bytes.load(Ordering::Relaxed),
             local_bytes: self.shared.local_bytes.load(Ordering::Relaxed),
-            held_bytes: self.shared.entries().bytes,
+            held_bytes: entries.bytes,
+            disk_bytes: entries.room,
         }
     }
 
-    /// Returns the objects of a store that were read before the cache was opened, in this order, and how long
-    /// ago that was. Objects that did not exist have no metadata.
-    pub(crate) fn recent_reads(
-        &self,
-        store: &str,
-    ) -> impl Iterator<Item = (ObjectPath, Option<ObjectMeta>, Duration)> {
-        let now_s = unix_s(&self.shared.clock);
-        self.shared.recent_reads.iter().filter_map(move |noted| {
-            let (location, meta) = noted.of(store)?;
-            Some((location, meta, Duration::from_secs(now_s.abs_diff(noted.read_unix))))
-        })
+    pub(crate) fn unix_s(&self) -> u64 {
+        unix_s(&self.shared.clock)
     }
 
-    /// Notes that a reader has begun with this version.
-    pub(crate) fn note_read(&self, store: &str, meta: &ObjectMeta) {
-        if let Some(noted) = Noted::new(store, meta, unix_s(&self.shared.clock)) {
-            self.shared.journal.note(&noted);
+    /// Returns the lines of the journal about a store, the oldest first.
+    pub(crate) fn noted(&self, store: &str) -> Vec<Noted> {
+        self.shared.journal.read(store)
+    }
+
+    /// Adds a line to the journal.
+    pub(crate) fn note(&self, noted: &Noted) {
+        let most = journal_room(self.shared.bytes_max.load(Ordering::Relaxed));
+        if self.shared.journal.note(noted, most, || self.has_free(PAGE_BYTES)) {
+            let cache = self.clone();
+            tokio::task::spawn_blocking(move || cache.shared.journal.shorten(most, cache.unix_s()));
         }
     }
 
@@ -212,11 +241,6 @@ impl Cache {
         self.shared.local_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Notes that a reader has asked for an object that does not exist.
-    pub(crate) fn note_absence(&self, store: &str, location: &ObjectPath) {
-        self.shared.journal.note(&Noted::absence(store, location, unix_s(&self.shared.clock)));
-    }
-
     /// Returns the entry of a version, which is created if needed. `None` if that fails: then the version is
     /// read without one.
     pub(crate) fn entry(&self, identity: &Identity) -> Option<Arc<Entry>> {
@@ -226,9 +250,9 @@ impl Cache {
         if let Some(entry) = open.filter(|entry| !entry.is_gone()) {
             return Some(entry);
         }
-        let mut found = self.shared.find_or_make(identity, &name).ok()?;
+        let mut found = self.shared.find_or_make(&mut entries, identity, &name)?;
         found.verified = entries.by_name.get(&name).map(|held| held.verified.clone()).unwrap_or_default();
-        let held = Held::new(&found).ok()?;
+        let held = held(&found).ok()?;
         let entry = Arc::new(found);
         entries.put(name, Held { entry: Arc::downgrade(&entry), ..held });
         Some(entry)
@@ -252,19 +276,26 @@ impl Cache {
     /// Keeps whole blocks of an entry, and makes room for them. Returns true if they were kept. One object
     /// can take half of the room at most.
     pub(crate) fn keep(&self, entry: &Entry, at: u64, bytes: &[u8]) -> bool {
-        if entry.is_gone() || !self.shared.make_room(&entry.name, bytes.len() as u64) {
+        let room = room_of(entry.identity.size, bytes.len() as u64) - room_of(entry.identity.size, 0);
+        let mut entries = self.shared.entries();
+        let half = self.shared.bytes_max.load(Ordering::Relaxed) / 2;
+        let is_too_large =
+            entries.by_name.get(&entry.name).is_none_or(|held| held.bytes + bytes.len() as u64 > half);
+        if entry.is_gone() || is_too_large || !self.shared.make_room(&mut entries, &entry.name, room) {
             return false;
         }
-        let Ok(new) = entry.write(at, bytes) else {
-            // The disk is full or fails. This reader continues without the entry, and the next one tries
-            // again.
+        entries.promised += room;
+        drop(entries);
+        let written = entry.write(at, bytes);
+        let mut entries = self.shared.entries();
+        entries.promised -= room;
+        let Ok(new) = written else {
+            // The disk is full or fails. This reader continues without the entry, and the next one tries again.
             entry.give_up();
             return false;
         };
-        let mut entries = self.shared.entries();
-        if let Some(held) = entries.by_name.get_mut(&entry.name) {
-            held.bytes += new;
-            entries.bytes += new;
+        if let Some(held) = entries.take(&entry.name) {
+            entries.put(entry.name.clone(), Held { bytes: held.bytes + new, ..held });
         }
         true
     }
@@ -275,41 +306,71 @@ impl Shared {
         locked(&self.entries)
     }
 
-    fn find_or_make(&self, identity: &Identity, name: &str) -> io::Result<Entry> {
+    fn find_or_make(&self, entries: &mut Entries, identity: &Identity, name: &str) -> Option<Entry> {
         match Entry::open(&self.disk, name) {
-            Ok(entry) if entry.identity == *identity => return Ok(entry),
-            Err(error) if error.kind() == NotFound => {}
+            Ok(entry) if entry.identity == *identity => return Some(entry),
+            Err(error) if error.kind() == NotFound => drop(entries.take(name)),
             // The entry is damaged, or a crash left it unfinished.
-            _ => self.disk.remove_file(Path::new(name))?,
+            _ => self.remove(entries, name).ok()?,
         }
-        Entry::create(&self.disk, identity)
+        if !self.make_room(entries, name, room_of(identity.size, 0)) {
+            return None;
+        }
+        let failed = |error: &io::Error| {
+            let _was_not_made = self.disk.remove_file(Path::new(name));
+            if error.kind() != InvalidInput && !self.has_warned.swap(true, Ordering::Relaxed) {
+                tracing::warn!(%error, "the cache cannot keep objects, so they come from the bucket each time");
+            }
+        };
+        Entry::create(&self.disk, identity).inspect_err(failed).ok()
     }
 
-    /// Makes room for more bytes of an entry. Returns true if there is enough. An entry that is being read
-    /// only frees its room when its readers are done.
-    fn make_room(&self, name: &str, bytes: u64) -> bool {
-        let mut entries = self.entries();
-        let most = self.bytes_max.load(Ordering::Relaxed);
-        if entries.by_name.get(name).is_some_and(|held| held.bytes + bytes > most / 2) {
+    /// Makes room for more bytes of an entry. Returns true if there is enough.
+    fn make_room(&self, entries: &mut Entries, name: &str, bytes: u64) -> bool {
+        if !entries.are_counted {
             return false;
         }
+        let most = self.bytes_max.load(Ordering::Relaxed);
         let lacking = |entries: &mut Entries| {
-            let over = (entries.bytes + entries.leaving_bytes() + bytes).saturating_sub(most);
-            over.max(self.lacking_on_disk(bytes))
+            let (taken, coming) = (entries.room + entries.leaving_bytes(), entries.promised + bytes);
+            let over = (taken + coming + journal_room(most)).saturating_sub(most);
+            over.max(self.lacking_on_disk(coming, MARGIN_BYTES))
         };
-        let missing = lacking(&mut entries);
+        let missing = lacking(entries);
         if missing == 0 {
             return true;
         }
-        // Room that is about to be freed counts. Some more is freed at once, because it takes a look at all
-        // entries to find out which ones to remove.
-        let missing = (missing + most / 20).saturating_sub(entries.leaving_bytes());
+        // Some more is freed at once, because it takes a look at all entries to find out which ones to remove.
         let others = entries.by_name.iter().filter(|(other, _)| *other != name);
-        for name in victims(others, missing) {
+        for name in victims(others, missing + entries.room / 20) {
             // If the file cannot be removed, the next start finds it again.
-            let _stays = self.remove(&mut entries, &name);
+            let _stays = self.remove(entries, &name);
         }
-        lacking(&mut entries) == 0
+        lacking(entries) == 0
+    }
+
+    /// Counts entries of earlier processes. After the last of them, those beyond the limit are removed.
+    fn count(&self, names: Vec<String>, is_over: &AtomicBool, are_last: bool) {
+        for name in names {
+            if is_over.load(Ordering::Relaxed) {
+                return;
+            }
+            // While this is locked, nobody creates or removes the entry.
+            let mut entries = self.entries();
+            if entries.by_name.contains_key(&name) {
+                continue;
+            }
+            match Entry::open(&self.disk, &name).and_then(|entry| held(&entry)) {
+                Ok(held) => entries.put(name, held),
+                Err(error) if matches!(error.kind(), InvalidData | UnexpectedEof) => {
+                    let _stays = self.disk.remove_file(Path::new(&name));
+                }
+                Err(_) => {}
+            }
+        }
+        let mut entries = self.entries();
+        entries.are_counted = are_last;
+        self.make_room(&mut entries, "", 0);
     }
 
     fn remove(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
@@ -317,18 +378,18 @@ impl Shared {
             && let Some(entry) = held.entry.upgrade()
         {
             entry.give_up();
-            entries.leaving.push((held.entry, held.bytes));
+            entries.leaving.push((Arc::downgrade(&entry), held.room()));
         }
         self.disk.remove_file(Path::new(name))
     }
 
-    /// Returns how many bytes are missing on the disk for this many more.
-    fn lacking_on_disk(&self, bytes: u64) -> u64 {
+    /// Returns how many bytes are missing on the disk for this many more, and for a margin.
+    fn lacking_on_disk(&self, bytes: u64, margin: u64) -> u64 {
         let Ok(space) = self.disk.space() else { return 0 };
         let floor = self.options.free_bytes_min;
         // The default is too large for a small disk, where nothing would ever be kept.
         let floor = if floor == FREE_BYTES_MIN { floor.min(space.total / SMALL_DISK_SHARE) } else { floor };
-        floor.saturating_add(bytes).saturating_sub(space.free)
+        floor.saturating_add(bytes + margin.min(space.total / MARGIN_SHARE)).saturating_sub(space.free)
     }
 }
 
@@ -342,12 +403,14 @@ impl Entries {
     fn put(&mut self, name: String, held: Held) {
         self.take(&name);
         self.bytes += held.bytes;
+        self.room += held.room();
         self.by_name.insert(name, held);
     }
 
     fn take(&mut self, name: &str) -> Option<Held> {
         let held = self.by_name.remove(name)?;
         self.bytes -= held.bytes;
+        self.room -= held.room();
         Some(held)
     }
 }
@@ -356,84 +419,19 @@ fn unix_s(clock: &Clock) -> u64 {
     clock.wall().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Counts the entries of earlier processes. Until that is done, only entries that were used since the start
-/// are known, and they are removed first.
-fn scan_entries(shared: &Shared, is_over: &AtomicBool) {
-    let Ok(names) = shared.disk.list(Path::new("")) else { return };
-    for name in names.into_iter().filter_map(|found| found.name.into_string().ok()) {
-        if is_over.load(Ordering::Relaxed) {
-            return;
-        }
-        // The lock and the journal are not entries.
-        if name.len() != NAME_LEN {
-            continue;
-        }
-        // While this is locked, nobody creates or removes the entry.
-        let mut entries = shared.entries();
-        if entries.by_name.contains_key(&name) {
-            continue;
-        }
-        match Entry::open(&shared.disk, &name).and_then(|entry| Held::new(&entry)) {
-            Ok(held) => entries.put(name, held),
-            Err(error) if error.kind() == InvalidData => {
-                let _stays = shared.disk.remove_file(Path::new(&name));
-            }
-            Err(_) => {}
-        }
-    }
+fn journal_room(bytes_max: u64) -> u64 {
+    (bytes_max / JOURNAL_SHARE).min(JOURNAL_BYTES_MAX)
 }
 
-/// How many free buffers are kept.
-const FREE_MAX: usize = 64;
-
-/// The pool. Cloning is cheap.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Buffers {
-    free: Arc<Mutex<Vec<Vec<u8>>>>,
-}
-
-/// A buffer that returns to the pool when its last part was sent.
-struct Lent {
-    buffer: Vec<u8>,
-    len: usize,
-    home: Buffers,
-}
-
-impl Buffers {
-    /// Returns the bytes that `fill` writes into a buffer of this length. The buffer contains old data, so
-    /// `fill` must write all of it, or fail.
-    pub(crate) fn filled<E>(
-        &self,
-        len: usize,
-        fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
-    ) -> Result<Bytes, E> {
-        let mut buffer = locked(&self.free).pop().unwrap_or_default();
-        if buffer.len() < len {
-            buffer.resize(len, 0);
-        }
-        fill(buffer.get_mut(..len).unwrap_or_default())?;
-        Ok(Bytes::from_owner(Lent { buffer, len, home: self.clone() }))
-    }
-}
-
-impl AsRef<[u8]> for Lent {
-    fn as_ref(&self) -> &[u8] {
-        self.buffer.get(..self.len).unwrap_or_default()
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        let mut free = locked(&self.home.free);
-        if free.len() < FREE_MAX {
-            free.push(std::mem::take(&mut self.buffer));
-        }
-    }
+/// Returns the names of all entries. The lock and the journal have names of another length.
+fn entry_names(disk: &Disk) -> io::Result<Vec<String>> {
+    let names = disk.list(Path::new(""))?.into_iter().filter_map(|found| found.name.into_string().ok());
+    Ok(names.filter(|name| name.len() == NAME_LEN).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
+    use std::time::{Duration, SystemTime};
 
     use host::sim::{ManualClock, SimDisk};
 
@@ -471,7 +469,7 @@ mod tests {
     #[test]
     fn what_was_read_once_makes_room_and_who_reads_it_reads_on() {
         let clock = ManualClock::new(SystemTime::UNIX_EPOCH + Duration::from_secs(1_000));
-        let options = CacheOptions { bytes_max: 8 * BLOCK_BYTES, free_bytes_min: 0 };
+        let options = CacheOptions { bytes_max: 8 * BLOCK_BYTES + 1000, free_bytes_min: 0 };
         let sim = SimDisk::new(3);
         let cache = Cache::open_on(sim.disk(), clock.clock(), options.clone()).unwrap();
         let read = |key: &str| read(&cache, &clock, key);
@@ -502,26 +500,25 @@ mod tests {
         let again = Cache::open_on(sim.disk(), clock.clock(), options).unwrap();
         assert_eq!(again.entry(&identity("dear", 3)).unwrap().held_bytes().unwrap(), 3 * BLOCK_BYTES);
     }
-}
-
-#[cfg(test)]
-mod buffers_tests {
-    use super::*;
 
     #[test]
-    fn a_buffer_comes_back_when_its_last_part_is_gone() {
-        let buffers = Buffers::default();
-        let fill = |byte: u8| {
-            let filled = buffers.filled(4, |room| {
-                room.fill(byte);
-                Ok::<(), ()>(())
-            });
-            filled.unwrap()
+    fn tiny_and_empty_entries_count_as_the_disk_counts_them_also_after_a_start() {
+        let (sim, clock) = (SimDisk::new(3), Clock::system());
+        let open = |bytes_max| {
+            Cache::open_on(sim.disk(), clock.clone(), CacheOptions { bytes_max, free_bytes_min: 0 }).unwrap()
         };
-        let part = fill(7).slice(1..3);
-        assert_eq!(fill(8), vec![8; 4]);
-        assert_eq!((part.as_ref(), locked(&buffers.free).len()), ([7, 7].as_slice(), 1));
-        drop(part);
-        assert_eq!(locked(&buffers.free).len(), 2);
+        let files = || entry_names(&sim.disk()).unwrap().len();
+        let cache = open(1 << 20);
+        for number in 0..500 {
+            let entry =
+                cache.entry(&Identity { size: 200, ..identity(&format!("tiny {number}"), 0) }).unwrap();
+            assert!(cache.keep(&entry, 0, &[7; 200]) && files() <= 1024 / 12);
+        }
+        assert!(files() > 60 && cache.counters().held_bytes == files() as u64 * 200);
+        for number in 0..500 {
+            assert!(cache.entry(&identity(&format!("empty {number}"), 9)).is_some() && files() <= 1024 / 4);
+        }
+        drop(cache);
+        assert!(open(64 << 10).counters().disk_bytes <= 64 << 10 && files() <= 64 / 4);
     }
 }

@@ -1,7 +1,6 @@
 //! `Entry`: one version of an object, as far as it is cached, in a file with a checksum for each block.
 //! `docs/formats/objects.md` describes the file.
 
-use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::ops::Range;
@@ -14,7 +13,7 @@ use host::{Disk, File, locked};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::cache::Buffers;
+use crate::buffers::Buffers;
 use crate::verified::Verified;
 
 /// The unit that is either present or missing, and that has one checksum.
@@ -27,11 +26,14 @@ pub(crate) const NAME_LEN: usize = 32;
 pub(crate) const PIECE_BYTES: u64 = 8 * BLOCK_BYTES;
 
 const MAGIC: &[u8; 8] = b"LHOBJ\0\0\x01";
-const HEADER_BYTES: u64 = 4096;
+pub(crate) const HEADER_BYTES: u64 = 4096;
 /// The place in the header that says when the object was last read, and how often.
 const USE_AT: u64 = HEADER_BYTES - 16;
 /// The magic number, a length and a checksum precede the text, and the last use follows it.
 const TEXT_BYTES_MAX: usize = 4096 - 16 - 16;
+
+/// Requests that are fewer seconds apart belong to one query, which counts as one use.
+pub(crate) const QUERY_S: u64 = 10;
 
 /// In the table of checksums: this block is present. The lower half is its CRC-32.
 const IS_HERE: u64 = 1 << 32;
@@ -89,7 +91,9 @@ pub(crate) struct Entry {
     /// How many bytes are present. 0 until they were counted.
     held: AtomicU64,
     /// The ranges that are being fetched.
-    fetches: Mutex<Vec<Arc<Range<u64>>>>,
+    fetches: Mutex<Vec<Arc<Coming>>>,
+    /// Those who keep it open between requests.
+    holders: Mutex<Vec<Weak<dyn Holder>>>,
     /// Tells readers that more bytes have arrived, or that a fetch has ended.
     pub(crate) moved: Notify,
     /// When a read was last noted, in seconds since 1970.
@@ -98,6 +102,20 @@ pub(crate) struct Entry {
     turn: Mutex<()>,
     pub(crate) verified: Verified,
     map: Map,
+}
+
+/// Keeps an entry open between requests.
+pub(crate) trait Holder: Send + Sync {
+    /// Closes the entry, so that its room becomes free.
+    fn close(&self);
+}
+
+/// A range that is being fetched.
+#[derive(Debug)]
+struct Coming {
+    range: Range<u64>,
+    /// Whether its reader is waiting for the store.
+    is_awaited: AtomicBool,
 }
 
 /// A file as bytes for a socket. It is mapped when it is first needed.
@@ -118,9 +136,9 @@ impl Map {
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_gone, held, fetches, moved, noted_s, turn, verified, map) = Default::default();
+        let (is_gone, held, fetches, holders, moved, noted_s, turn, verified, map) = Default::default();
         let name = identity.name();
-        Entry { identity, name, file, is_gone, held, fetches, moved, noted_s, turn, verified, map }
+        Entry { identity, name, file, is_gone, held, fetches, holders, moved, noted_s, turn, verified, map }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -249,14 +267,27 @@ impl Entry {
 
     /// Announces that these bytes are being fetched.
     pub(crate) fn begin_fetch(self: &Arc<Self>, range: Range<u64>) -> Fetch {
-        let range = Arc::new(range);
-        locked(&self.fetches).push(Arc::clone(&range));
-        Fetch { range, entry: Arc::clone(self) }
+        let coming = Arc::new(Coming { range, is_awaited: AtomicBool::new(true) });
+        locked(&self.fetches).push(Arc::clone(&coming));
+        Fetch { coming, entry: Arc::clone(self) }
     }
 
     /// Returns true if the byte at this offset is being fetched.
     pub(crate) fn is_coming(&self, at: u64) -> bool {
-        locked(&self.fetches).iter().any(|range| range.contains(&at))
+        locked(&self.fetches).iter().any(|coming| coming.range.contains(&at))
+    }
+
+    /// Returns true if this byte is being fetched, and its reader is waiting for the store.
+    pub(crate) fn is_awaited(&self, at: u64) -> bool {
+        let is_it =
+            |coming: &Arc<Coming>| coming.range.contains(&at) && coming.is_awaited.load(Ordering::Relaxed);
+        locked(&self.fetches).iter().any(is_it)
+    }
+
+    pub(crate) fn note_holder(&self, holder: &Arc<impl Holder + 'static>) {
+        let mut holders = locked(&self.holders);
+        holders.retain(|holder| holder.strong_count() > 0);
+        holders.push(Arc::downgrade(holder) as Weak<dyn Holder>);
     }
 
     pub(crate) fn last_use(&self) -> io::Result<Use> {
@@ -277,12 +308,13 @@ impl Entry {
 
     pub(crate) fn give_up(&self) {
         self.is_gone.store(true, Ordering::Relaxed);
+        let holders = std::mem::take(&mut *locked(&self.holders));
+        holders.iter().filter_map(Weak::upgrade).for_each(|holder| holder.close());
     }
 
     /// The table of checksums follows the header, and the bytes follow the table.
     fn data_at(&self) -> u64 {
-        let table = self.identity.size.div_ceil(BLOCK_BYTES) * SUM_BYTES;
-        HEADER_BYTES + table.next_multiple_of(HEADER_BYTES)
+        HEADER_BYTES + table_bytes(self.identity.size)
     }
 
     fn sums(&self, read: ReadAt, blocks: Range<u64>) -> io::Result<Vec<u64>> {
@@ -295,6 +327,11 @@ impl Entry {
         let bytes: Vec<u8> = sums.iter().flat_map(|sum| sum.to_le_bytes()).collect();
         self.file.write_all_at(&bytes, HEADER_BYTES + first * SUM_BYTES)
     }
+}
+
+/// Returns the length of the table of checksums for an object of this size.
+pub(crate) fn table_bytes(size: u64) -> u64 {
+    (size.div_ceil(BLOCK_BYTES) * SUM_BYTES).next_multiple_of(HEADER_BYTES)
 }
 
 fn number_at(bytes: &[u8], at: usize) -> u64 {
@@ -319,16 +356,20 @@ fn text_of(header: &[u8]) -> Option<&[u8]> {
 #[derive(Debug)]
 pub(crate) struct Fetch {
     /// The one in the entry. Another fetch may have an equal range, so its address identifies it.
-    range: Arc<Range<u64>>,
+    coming: Arc<Coming>,
     pub(crate) entry: Arc<Entry>,
 }
 
 impl Fetch {
+    pub(crate) fn set_awaited(&self, is_awaited: bool) {
+        self.coming.is_awaited.store(is_awaited, Ordering::Relaxed);
+    }
+
     /// Reports that some of its bytes have arrived. If they were not kept, no reader waits for this range any
     /// more.
     pub(crate) fn note(&self, is_kept: bool) {
         if !is_kept {
-            locked(&self.entry.fetches).retain(|range| !Arc::ptr_eq(range, &self.range));
+            locked(&self.entry.fetches).retain(|coming| !Arc::ptr_eq(coming, &self.coming));
         }
         self.entry.moved.notify_waiters();
     }
@@ -338,50 +379,6 @@ impl Drop for Fetch {
     fn drop(&mut self) {
         self.note(false);
     }
-}
-
-/// Requests that are fewer seconds apart belong to one query, which counts as one use.
-pub(crate) const QUERY_S: u64 = 10;
-
-/// Returns the usage of an object after another read. `None` if nothing has to be noted.
-pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
-    let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
-    is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
-}
-
-/// A version of an object that takes room.
-#[derive(Debug)]
-pub(crate) struct Held {
-    /// The same for all versions of an object.
-    pub(crate) object: u64,
-    pub(crate) usage: Use,
-    pub(crate) bytes: u64,
-    pub(crate) entry: Weak<Entry>,
-    pub(crate) verified: Verified,
-}
-
-/// Returns the names to remove until `bytes` are free. A version goes first if a newer one was read after it.
-/// Then follow versions that only one query has read, and then all others, each time the least recently used
-/// first. So a large scan only displaces itself and other scans.
-pub(crate) fn victims<'a>(entries: impl Iterator<Item = (&'a String, &'a Held)>, bytes: u64) -> Vec<String> {
-    let mut entries: Vec<_> = entries.filter(|(_, held)| held.bytes > 0).collect();
-    let mut newest: HashMap<u64, u64> = HashMap::new();
-    for (_, held) in &entries {
-        let last_s = newest.entry(held.object).or_default();
-        *last_s = held.usage.last_s.max(*last_s);
-    }
-    let is_current =
-        |held: &Held| newest.get(&held.object).is_none_or(|last_s| held.usage.last_s + QUERY_S > *last_s);
-    entries.sort_by_cached_key(|(name, held)| {
-        (is_current(held), held.usage.times > 1, held.usage.last_s, *name)
-    });
-    let mut freed = 0;
-    let gone = entries.into_iter().take_while(|(_, held)| {
-        let is_needed = freed < bytes;
-        freed += held.bytes;
-        is_needed
-    });
-    gone.map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -473,59 +470,5 @@ mod tests {
                 }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod budget_tests {
-    use super::*;
-
-    fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, Held) {
-        let held = Held {
-            object,
-            usage: Use { last_s, times },
-            bytes: 10,
-            entry: Weak::new(),
-            verified: Verified::default(),
-        };
-        (name.to_owned(), held)
-    }
-
-    fn gone(entries: &[(String, Held)], bytes: u64) -> Vec<String> {
-        victims(entries.iter().map(|(name, held)| (name, held)), bytes)
-    }
-
-    #[test]
-    fn requests_of_one_query_count_once() {
-        let first = used(Use::default(), 100).unwrap();
-        assert_eq!(first, Use { last_s: 100, times: 1 });
-        assert_eq!(used(first, 109), None);
-        assert_eq!(used(first, 110), Some(Use { last_s: 110, times: 2 }));
-        assert_eq!(used(first, 50), Some(Use { last_s: 50, times: 2 }), "the clock was set back");
-    }
-
-    #[test]
-    fn a_scan_drives_out_what_was_read_once_and_not_what_was_read_again() {
-        let entries = [
-            entry(1, "again", 1, 2),
-            entry(2, "scan", 9, 1),
-            entry(3, "older scan", 8, 1),
-            entry(4, "often", 5, 7),
-        ];
-        let gone = |bytes| gone(&entries, bytes);
-        assert_eq!(gone(0), Vec::<String>::new());
-        assert_eq!(gone(11), ["older scan", "scan"]);
-        assert_eq!(gone(25), ["older scan", "scan", "again"]);
-    }
-
-    #[test]
-    fn a_version_that_was_replaced_goes_first_however_often_it_was_read() {
-        let entries = [
-            entry(1, "old", 70, 9),
-            entry(1, "before", 91, 3),
-            entry(1, "now", 100, 1),
-            entry(2, "scan", 60, 1),
-        ];
-        assert_eq!(gone(&entries, 35), ["old", "scan", "now", "before"], "a query may read `before`");
     }
 }

@@ -1,9 +1,11 @@
-//! `Journal`: the versions that were read recently, so that their readers can continue after a restart.
+//! `Journal`: what the stores have said about the objects that were read. After a restart, their readers can
+//! continue, also while the store is away. If a part of it is lost, some readers get an error.
 
 use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use chrono::DateTime;
 use host::{Disk, File, locked};
@@ -11,109 +13,187 @@ use object_store::ObjectMeta;
 use object_store::path::Path as ObjectPath;
 use serde::{Deserialize, Serialize};
 
-use crate::versions::VERSION_TIME_MAX;
+use crate::room::PAGE_BYTES;
+use crate::version::Version;
+
+/// Versions that were read within this time before a restart are still known after it, as far as the journal has
+/// room. Older ones are only known if they were the last of their object.
+pub const VERSION_TIME_MAX: Duration = Duration::from_hours(24);
 
 const NAME: &str = "versions";
 
-/// Precedes the name of the store if the object does not exist.
+/// These precede the name of the store if the object does not exist, or may not be read. Programs that do not
+/// know such a line ignore it, because it seems to belong to another store.
 const ABSENT: &str = "absent ";
+const REFUSED: &str = "refused ";
 
-/// At this length the journal is emptied. Readers whose versions were lost with it have to begin again after
-/// a restart.
-const BYTES_MAX: u64 = 64 << 20;
+/// A longer file is not read.
+const READ_BYTES_MAX: u64 = 128 << 20;
 
-/// A version that a reader has begun with, as a line of JSON.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What a store has said about an object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum State<'a> {
+    Version(&'a Version),
+    Absent,
+    Refused,
+}
+
+/// A line of the journal, which is JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Noted {
-    pub(crate) store: String,
+    store: String,
     key: String,
     etag: String,
     size: u64,
     modified_unix_ms: i64,
+    /// When the store said it.
     pub(crate) read_unix: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    /// Each byte of a value is written as the character with its number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<(String, String)>,
 }
 
 impl Noted {
-    pub(crate) fn new(store: &str, meta: &ObjectMeta, now_s: u64) -> Option<Noted> {
-        Some(Noted {
-            store: store.to_owned(),
-            key: meta.location.to_string(),
-            etag: meta.e_tag.clone()?,
+    pub(crate) fn new(store: &str, location: &ObjectPath, state: State<'_>, read_unix: u64) -> Noted {
+        let line = |mark: &str| Noted {
+            store: [mark, store].concat(),
+            key: location.to_string(),
+            read_unix,
+            ..Noted::default()
+        };
+        let Version { meta, stored, .. } = match state {
+            State::Version(version) if version.meta.e_tag.is_some() => version,
+            State::Absent => return line(ABSENT),
+            // A version without a tag cannot be kept, so the object is unknown too.
+            State::Version(_) | State::Refused => return line(REFUSED),
+        };
+        let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect();
+        Noted {
+            etag: meta.e_tag.clone().unwrap_or_default(),
             size: meta.size,
             modified_unix_ms: meta.last_modified.timestamp_millis(),
-            read_unix: now_s,
-        })
-    }
-
-    /// Returns an entry for an object that does not exist. Earlier versions of this program do not know such
-    /// entries, and ignore them because they seem to belong to another store.
-    pub(crate) fn absence(store: &str, location: &ObjectPath, now_s: u64) -> Noted {
-        let (store, key) = (format!("{ABSENT}{store}"), location.to_string());
-        Noted { store, key, etag: String::new(), size: 0, modified_unix_ms: 0, read_unix: now_s }
-    }
-
-    /// Returns the object if the entry belongs to this store. If the object existed, its metadata is
-    /// included.
-    pub(crate) fn of(&self, store: &str) -> Option<(ObjectPath, Option<ObjectMeta>)> {
-        let location = ObjectPath::parse(&self.key).ok()?;
-        if self.store.strip_prefix(ABSENT) == Some(store) {
-            return Some((location, None));
+            version: meta.version.clone(),
+            headers: stored.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect(),
+            ..line("")
         }
+    }
+
+    pub(crate) fn location(&self) -> Option<ObjectPath> {
+        ObjectPath::parse(&self.key).ok()
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.store.starts_with(REFUSED)
+    }
+
+    /// Returns the version, if the object existed.
+    pub(crate) fn version(self, location: ObjectPath) -> Option<Version> {
+        let last_modified = DateTime::from_timestamp_millis(self.modified_unix_ms)?;
+        let e_tag = Some(self.etag).filter(|etag| !etag.is_empty())?;
         let meta = ObjectMeta {
-            location: location.clone(),
-            last_modified: DateTime::from_timestamp_millis(self.modified_unix_ms)?,
+            location,
+            last_modified,
             size: self.size,
-            e_tag: Some(self.etag.clone()),
-            version: None,
+            e_tag: Some(e_tag),
+            version: self.version,
         };
-        (self.store == store).then_some((location, Some(meta)))
+        let bytes = |text: &str| text.chars().filter_map(|one| u8::try_from(one).ok()).collect();
+        Some(Version::new(
+            meta,
+            self.headers.into_iter().map(|(name, value)| (name, bytes(&value))).collect(),
+        ))
+    }
+
+    /// Returns the name of the store.
+    fn of(&self) -> &str {
+        [ABSENT, REFUSED].iter().find_map(|mark| self.store.strip_prefix(mark)).unwrap_or(&self.store)
     }
 }
 
-/// The file. If a part of it is lost, some readers get an error, or have to begin again.
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: File,
-    end: Mutex<u64>,
+    end: Mutex<End>,
+}
+
+#[derive(Debug)]
+struct End {
+    at: u64,
+    /// New lines, while the file is being shortened.
+    waiting: Option<Vec<u8>>,
 }
 
 impl Journal {
-    /// Creates a new journal with those entries of the previous one that are still useful, and returns them.
-    pub(crate) fn open(disk: &Disk, now_s: u64) -> io::Result<(Journal, Vec<Noted>)> {
-        let noted: Vec<Noted> = read(disk).unwrap_or_default();
-        let is_of_use = |noted: &Noted| now_s.abs_diff(noted.read_unix) < VERSION_TIME_MAX.as_secs();
-        // Only the last line of each version counts.
-        let mut known = HashSet::new();
-        let is_last =
-            |noted: &Noted| known.insert((noted.store.clone(), noted.key.clone(), noted.etag.clone()));
-        let mut noted: Vec<Noted> = noted.into_iter().rev().filter(is_of_use).filter(is_last).collect();
-        noted.reverse();
-        host::if_there(disk.remove_file(Path::new(NAME)))?;
-        let journal = Journal { file: disk.create_file(Path::new(NAME))?, end: Mutex::new(0) };
-        for noted in &noted {
-            journal.note(noted);
-        }
-        Ok((journal, noted))
+    /// Opens the journal, or creates it, and shortens it to the lines that still count.
+    pub(crate) fn open(disk: &Disk, bytes_max: u64, now_s: u64) -> io::Result<Journal> {
+        let path = Path::new(NAME);
+        let file = disk.edit_file(path).or_else(|_| {
+            host::if_there(disk.remove_file(path))?;
+            disk.create_file(path)
+        })?;
+        let journal = Journal { file, end: Mutex::new(End { at: 0, waiting: None }) };
+        journal.shorten(bytes_max, now_s);
+        Ok(journal)
     }
 
-    pub(crate) fn note(&self, noted: &Noted) {
-        let Ok(mut line) = serde_json::to_vec(noted) else { return };
+    /// Returns the lines about a store, the oldest first.
+    pub(crate) fn read(&self, store: &str) -> Vec<Noted> {
+        let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
+        lines(&text).map(|(_, noted)| noted).filter(|noted| noted.of() == store).collect()
+    }
+
+    /// Adds a line. `may_grow` is asked before the file takes another page of the disk. Returns true if the
+    /// journal is full: then the caller has to call [`Journal::shorten`].
+    pub(crate) fn note(&self, noted: &Noted, bytes_max: u64, may_grow: impl FnOnce() -> bool) -> bool {
+        let Ok(mut line) = serde_json::to_vec(noted) else { return false };
         line.push(b'\n');
         let mut end = locked(&self.end);
-        // Nearly all entries are out of date.
-        if *end >= BYTES_MAX && self.file.set_len(0).is_ok() {
-            *end = 0;
+        if let Some(waiting) = &mut end.waiting {
+            waiting.append(&mut line);
+            return false;
         }
-        if self.file.write_all_at(&line, *end).is_ok() {
-            *end += line.len() as u64;
+        let after = end.at + line.len() as u64;
+        if after > bytes_max {
+            end.waiting = Some(line);
+            return true;
         }
+        let has_room = after <= end.at.next_multiple_of(PAGE_BYTES) || noted.is_refusal() || may_grow();
+        if has_room && self.file.write_all_at(&line, end.at).is_ok() {
+            end.at = after;
+        }
+        false
+    }
+
+    /// Keeps the newest lines that still count, in up to three quarters of its room. It blocks the thread.
+    pub(crate) fn shorten(&self, bytes_max: u64, now_s: u64) {
+        let text = self.file.read_all(READ_BYTES_MAX).unwrap_or_default();
+        let (mut objects, mut versions, mut kept) = (HashSet::new(), HashSet::new(), Vec::new());
+        let mut room = bytes_max / 4 * 3;
+        for (line, noted) in lines(&text).rev() {
+            let object = blake3::hash([noted.of(), &noted.key].join("\n").as_bytes());
+            let is_recent = now_s.abs_diff(noted.read_unix) < VERSION_TIME_MAX.as_secs();
+            let (is_last, is_refusal) = (objects.insert(object), noted.is_refusal());
+            if versions.insert((object, noted.etag, is_refusal)) && (is_last || is_recent) {
+                let Some(left) = room.checked_sub(line.len() as u64) else { break };
+                room = left;
+                kept.push(line);
+            }
+        }
+        kept.reverse();
+        let mut kept = kept.concat();
+        let mut end = locked(&self.end);
+        kept.append(&mut end.waiting.take().unwrap_or_default());
+        let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&kept, 0));
+        end.at = written.map_or(0, |()| kept.len() as u64);
     }
 }
 
-fn read(disk: &Disk) -> Option<Vec<Noted>> {
-    let text = disk.open_file(Path::new(NAME)).and_then(|file| file.read_all(2 * BYTES_MAX)).ok()?;
-    // A power cut may have left an incomplete line, which is skipped.
-    Some(text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
+/// Returns each line as text, and parsed. A power cut may have left an incomplete line, which is skipped.
+fn lines(text: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], Noted)> {
+    let whole = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+    whole.filter_map(|line| Some((line, serde_json::from_slice(line).ok()?)))
 }
 
 #[cfg(test)]
@@ -122,25 +202,52 @@ mod tests {
 
     use super::*;
 
+    fn version(etag: &str) -> Version {
+        let last_modified = DateTime::from_timestamp_millis(1_700_000_000_123).unwrap();
+        let version = Some("v7".into());
+        let meta =
+            ObjectMeta { location: "a/b".into(), last_modified, size: 9, e_tag: Some(etag.into()), version };
+        Version::new(meta, [("x-amz-meta-city".to_owned(), b"K\xf6ln".to_vec())].into_iter().collect())
+    }
+
     #[test]
-    fn what_was_read_of_late_is_known_after_a_restart() {
-        let disk = SimDisk::new(1).disk();
-        let meta = ObjectMeta {
-            location: "a/b".into(),
-            last_modified: DateTime::from_timestamp_millis(1_700_000_000_123).unwrap(),
-            size: 9,
-            e_tag: Some("\"1\"".into()),
-            version: None,
-        };
-        let (journal, before) = Journal::open(&disk, 1_000).unwrap();
-        assert_eq!(before, []);
-        journal.note(&Noted::new("old", &meta, 1_000).unwrap());
-        journal.note(&Noted::new("new", &meta, 1_500).unwrap());
-        journal.note(&Noted::new("new", &meta, 1_600).unwrap());
-        journal.note(&Noted::absence("new", &"gone".into(), 1_600));
-        let (_, noted) = Journal::open(&disk, 1_001 + VERSION_TIME_MAX.as_secs()).unwrap();
-        let of = |store| noted.iter().filter_map(|noted| noted.of(store)).collect::<Vec<_>>();
-        assert_eq!(of("new"), [(meta.location.clone(), Some(meta)), ("gone".into(), None)]);
-        assert_eq!(of("old"), []);
+    fn what_the_store_said_last_is_known_after_a_restart() {
+        let (disk, [first, second]) = (SimDisk::new(1).disk(), ["1", "2"].map(version));
+        let journal = Journal::open(&disk, 1 << 20, 1_000).unwrap();
+        let line = |store, key: &str, state, at| Noted::new(store, &key.into(), state, at);
+        let lines = [
+            line("s", "a/b", State::Version(&first), 1_000),
+            line("other", "a/b", State::Version(&first), 1_000),
+            line("s", "a/b", State::Version(&second), 1_500),
+            line("s", "a/b", State::Version(&second), 1_600),
+            line("s", "gone", State::Absent, 1_600),
+        ];
+        assert!(!lines.iter().any(|line| journal.note(line, 1 << 20, || true)));
+        let journal = Journal::open(&disk, 1 << 20, 1_001 + VERSION_TIME_MAX.as_secs()).unwrap();
+        assert_eq!((journal.read("s"), journal.read("other")), (lines[3..].to_vec(), lines[1..2].to_vec()));
+        let read = lines[3].clone().version("a/b".into()).unwrap();
+        assert_eq!((read.meta, read.stored), (second.meta, second.stored));
+        assert!(lines[4].clone().version("gone".into()).is_none());
+    }
+
+    #[test]
+    fn a_full_journal_loses_only_its_oldest_lines() {
+        let journal = Journal::open(&SimDisk::new(1).disk(), 10_000, 0).unwrap();
+        for number in 0..1_000 {
+            if journal.note(&Noted::new("s", &format!("{number}").into(), State::Absent, 0), 10_000, || true)
+            {
+                journal.shorten(10_000, 0);
+            }
+            let keys: Vec<usize> = journal.read("s").iter().map(|noted| noted.key.parse().unwrap()).collect();
+            assert!(keys.len() > number.min(70) && keys.iter().copied().eq(number + 1 - keys.len()..=number));
+            assert!(journal.file.len().unwrap() <= 10_000);
+        }
+    }
+
+    #[test]
+    fn a_line_of_a_released_program_is_read() {
+        let line = br#"{"store":"s","key":"a","etag":"\"1\"","size":9,"modified_unix_ms":5,"read_unix":7}"#;
+        let noted: Noted = serde_json::from_slice(line).unwrap();
+        assert_eq!(noted.version("a".into()).unwrap().meta.size, 9);
     }
 }

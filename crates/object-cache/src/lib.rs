@@ -32,26 +32,32 @@
 //! | [`Copies`], [`LocalCopy`] | objects that are on this machine already, as files that the cache does not
 //! manage |
 //!
-//! **Versions.** A reader that begins with an object gets the version that the store has, or had at most
-//! [`FRESH`] ago. It keeps that version while it runs, even if the object is replaced or deleted, or this
-//! program restarts. Requests do not name their version, but they begin and end where a column chunk or a
-//! page of it does. If bytes of an earlier version are not cached, they are lost: their reader gets an error,
-//! and never bytes of another version. A program that writes through the same [`CachedStore`] reads what it
-//! wrote.
+//! **Versions.** A request gets the version that the store has, or had at most [`FRESH`] ago. For up to ten
+//! minutes it gets an earlier one, but only if it can mean nothing else: it names that version in `if_match`, or
+//! it is a range of an object that is gone, or the range fits only the earlier Parquet footer. If the ranges of
+//! a version that is being read also fit the new one, the new one is shown up to ten seconds later. Bytes of an
+//! earlier version that are not cached are lost, and their reader gets `Error::Precondition`. A program that
+//! writes through the same [`CachedStore`] reads what it wrote.
 //!
 //! **Bytes.** They are kept in blocks of 32 KiB, each with a checksum that is compared at every read, unless
 //! the reader passes them to a socket unread. A damaged block is fetched again.
 //! Nothing is synced: after a power cut, a block that did not reach the disk
 //! counts as missing.
 
+mod buffers;
 mod cache;
+mod copy;
 mod entry;
+mod history;
 mod journal;
+mod known;
 mod part_bounds;
 mod reading;
+mod room;
+mod source;
 mod store;
 mod verified;
-mod versions;
+mod version;
 
 /// The types of other crates that occur in this one's signatures.
 pub use {
@@ -61,6 +67,7 @@ pub use {
 };
 
 pub use cache::{Cache, CacheOptions, Counters};
-pub use reading::{Copies, LocalCopy};
+pub use copy::{Copies, LocalCopy};
+pub use history::{FRESH, QUIET};
+pub use journal::VERSION_TIME_MAX;
 pub use store::CachedStore;
-pub use versions::{FRESH, QUIET, VERSION_TIME_MAX};

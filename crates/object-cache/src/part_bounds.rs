@@ -1,7 +1,7 @@
 //! `PartBounds`: where the parts of a Parquet file begin and end. Engines read whole column chunks and pages,
 //! so a range shows to which version of the file it belongs.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -10,34 +10,32 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataR
 
 /// How much of the end of a file is read first.
 const TAIL_BYTES: u64 = 64 << 10;
-/// If the footer of a file is longer, only its size distinguishes it from other versions.
+/// The first part of every file begins here, after the magic number.
+const FIRST_PART: u64 = 4;
+/// A file with a longer footer counts as one of another format.
 const FOOTER_BYTES_MAX: u64 = 32 << 20;
 
 /// The offsets at which parts begin and end. Empty if the file is not Parquet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartBounds {
-    starts: HashSet<u64>,
-    ends: HashSet<u64>,
+    starts: BTreeSet<u64>,
+    ends: BTreeSet<u64>,
 }
 
 impl PartBounds {
-    /// Reads a footer. `last` returns the last bytes of the file if they are on this machine. `None` if they
-    /// are not.
-    pub(crate) fn read(size: u64, last: impl Fn(u64) -> Option<Bytes>) -> Option<PartBounds> {
+    /// Reads a footer. `last` returns the last bytes of the file, or `None` if they are lost.
+    pub(crate) async fn read<E, F>(size: u64, last: impl Fn(u64) -> F) -> Result<PartBounds, E>
+    where
+        F: Future<Output = Result<Option<Bytes>, E>>,
+    {
         let mut reader = ParquetMetaDataReader::new().with_offset_index_policy(PageIndexPolicy::Optional);
-        let mut tail = last(size.min(TAIL_BYTES))?;
-        loop {
-            match reader.try_parse_sized(&tail, size) {
-                Err(ParquetError::NeedMoreData(bytes)) if bytes as u64 <= FOOTER_BYTES_MAX => {
-                    match last(bytes as u64) {
-                        Some(more) => tail = more,
-                        // The column chunks are known, but the pages are not.
-                        None if reader.has_metadata() => break,
-                        None => return None,
-                    }
-                }
-                _ => break,
-            }
+        let Some(mut tail) = last(size.min(TAIL_BYTES)).await? else { return Ok(PartBounds::default()) };
+        while let Err(ParquetError::NeedMoreData(bytes)) = reader.try_parse_sized(&tail, size)
+            && (tail.len() as u64 + 1..=FOOTER_BYTES_MAX.min(size)).contains(&(bytes as u64))
+        {
+            // Without these bytes the column chunks may be known, but the pages are not.
+            let Some(more) = last(bytes as u64).await? else { break };
+            tail = more;
         }
         let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
         // The footer itself is a part too. Its length and the magic number follow it.
@@ -47,7 +45,7 @@ impl PartBounds {
             bounds.starts.insert(end.saturating_sub(u32::from_le_bytes(len).into()));
             bounds.ends.insert(end);
         }
-        Some(bounds)
+        Ok(bounds)
     }
 
     fn of(metadata: &ParquetMetaData) -> PartBounds {
@@ -78,9 +76,20 @@ impl PartBounds {
         bounds
     }
 
-    /// Returns how many ends of a range are the beginning or the end of a part.
-    pub(crate) fn fit(&self, range: &Range<u64>) -> usize {
-        usize::from(self.starts.contains(&range.start)) + usize::from(self.ends.contains(&range.end))
+    pub(crate) fn is_parquet(&self) -> bool {
+        !self.starts.is_empty()
+    }
+
+    /// Returns whether a range begins where a part does, and whether it ends where one does. The beginning of
+    /// the first part does not count, because it is the same in all files.
+    pub(crate) fn fit(&self, range: &Range<u64>) -> (bool, bool) {
+        (range.start > FIRST_PART && self.starts.contains(&range.start), self.ends.contains(&range.end))
+    }
+
+    /// Returns true if a range consists of whole parts in both files.
+    pub(crate) fn shares_a_range(&self, other: &PartBounds) -> bool {
+        let start = self.starts.intersection(&other.starts).next();
+        start.is_some_and(|start| self.ends.intersection(&other.ends).any(|end| end > start))
     }
 
     #[cfg(test)]
@@ -92,8 +101,10 @@ impl PartBounds {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
     use std::sync::Arc;
 
+    use futures_util::FutureExt;
     use parquet::data_type::Int64Type;
     use parquet::file::properties::WriterProperties;
     use parquet::file::writer::SerializedFileWriter;
@@ -118,34 +129,35 @@ mod tests {
         writer.into_inner().unwrap().into()
     }
 
-    #[test]
-    fn a_file_says_where_its_column_chunks_and_pages_are() {
-        let file = file(3);
-        let size = file.len() as u64;
-        let last = |bytes: u64| Some(file.slice(file.len() - usize::try_from(bytes).unwrap()..));
-        let bounds = PartBounds::read(size, last).unwrap();
-        assert!(bounds.starts.contains(&4), "the first column follows the magic number");
-        assert!(bounds.starts.len() >= 6 && bounds.ends.contains(&(size - 8)), "{bounds:?}");
-        let end = *bounds.ends.iter().min().unwrap();
-        assert_eq!((bounds.fit(&(4..end)), bounds.fit(&(4..end + 1)), bounds.fit(&(5..end + 1))), (2, 1, 0));
+    /// Reads the bounds of a file, if its bytes are there.
+    fn bounds(file: Option<&Bytes>, size: usize) -> PartBounds {
+        let last = |len: u64| {
+            ready(Ok::<_, ()>(file.map(|file| file.slice(size - usize::try_from(len).unwrap()..))))
+        };
+        PartBounds::read(size as u64, last).now_or_never().unwrap().unwrap()
     }
 
     #[test]
-    fn what_is_no_parquet_has_no_places_and_what_is_not_here_is_not_known() {
-        assert_eq!(
-            PartBounds::read(9, |_| Some(Bytes::from_static(b"a,b\n1,2\n\n"))),
-            Some(PartBounds::default())
-        );
-        assert_eq!(PartBounds::read(9, |_| None), None);
+    fn a_file_says_where_its_column_chunks_and_pages_are() {
+        let [two, three] = [file(2), file(3)].map(|file| bounds(Some(&file), file.len()));
+        assert!(three.starts.len() >= 6 && three.ends.contains(&(file(3).len() as u64 - 8)), "{three:?}");
+        let end = *three.ends.first().unwrap();
+        let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.fit(&range));
+        assert_eq!(fits, [(false, true), (true, false), (false, false)]);
+        assert!(two.shares_a_range(&three), "one has a row group more");
+        assert!(!two.shares_a_range(&PartBounds::with(&[4..end + 1, end + 1..end + 2])));
+    }
+
+    #[test]
+    fn what_is_no_parquet_or_is_not_here_has_no_parts() {
+        assert!(!bounds(Some(&Bytes::from_static(b"a,b\n1,2\n\n")), 9).is_parquet());
+        assert!(!bounds(None, 9).is_parquet());
         let mut damaged = file(2).to_vec();
         let footer = damaged.len() - 200;
-        for at in footer..damaged.len() - 8 {
+        for at in footer..damaged.len() - 4 {
             damaged[at] ^= 0xff;
-            let bytes = Bytes::from(damaged.clone());
-            let last =
-                |len: u64| bytes.len().checked_sub(usize::try_from(len).unwrap()).map(|at| bytes.slice(at..));
-            // Damaged bytes may yield some places or none, but the call has to return.
-            let _known = PartBounds::read(bytes.len() as u64, last);
+            // Damaged bytes may yield some parts or none, but the call has to return.
+            bounds(Some(&Bytes::from(damaged.clone())), damaged.len());
         }
     }
 }

@@ -1,24 +1,25 @@
 //! Reads a range of an object: from this machine if it is here, or else from the store. What comes from the
 //! store is kept.
 
-use std::any::Any;
+use std::io;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
-use buckets::Reader;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use host::File;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, Result};
+use object_store::{Error, GetOptions, GetRange, GetResult, Result};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::cache::{Buffers, Cache};
-use crate::entry::{BLOCK_BYTES, Entry, Fetch, Map, PIECE_BYTES, ReadAt};
-use crate::versions::{Version, is_same};
+use crate::buffers::Buffers;
+use crate::cache::Cache;
+use crate::copy::VersionCopy;
+use crate::entry::{BLOCK_BYTES, Fetch, PIECE_BYTES};
+use crate::source::Source;
+use crate::version::{Version, is_same};
 
 /// How many requests in a row may bring no bytes. The store's own client has already repeated each of them.
 const FRUITLESS_MAX: u32 = 4;
@@ -27,7 +28,7 @@ const FRUITLESS_MAX: u32 = 4;
 /// the object was replaced.
 pub(crate) const WHOLE_BYTES: u64 = 4 << 20;
 
-/// How long a reader waits for the next bytes that another one is fetching.
+/// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
 const COMING_MAX: Duration = Duration::from_secs(1);
 
 /// Fewer bytes are copied faster than they are sent from their file.
@@ -35,53 +36,10 @@ const SENT_BYTES_MIN: u64 = 64 << 10;
 /// How much is sent from a file at a time. The next part is examined anew.
 const SENT_BYTES_MAX: u64 = 2 << 20;
 
-/// Where the bytes of a version are kept.
-#[derive(Clone, Debug)]
-pub(crate) enum VersionCopy {
-    Entry(Arc<Entry>),
-    File(Arc<LocalCopy>),
-    /// Nowhere: there is no room, or the store does not distinguish versions.
-    Nowhere,
-}
-
-impl VersionCopy {
-    pub(crate) fn is_whole(&self) -> bool {
-        match self {
-            VersionCopy::Entry(entry) => entry.is_whole(),
-            VersionCopy::File(_) => true,
-            VersionCopy::Nowhere => false,
-        }
-    }
-
-    pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, VersionCopy::Entry(entry) if entry.is_gone())
-    }
-
-    /// Returns the entry in which more bytes can be kept.
-    fn entry(&self) -> Option<&Arc<Entry>> {
-        match self {
-            VersionCopy::Entry(entry) if !entry.is_gone() => Some(entry),
-            _ => None,
-        }
-    }
-
-    /// Returns the bytes from `at` on that are here, up to `end` and [`PIECE_BYTES`].
-    fn read(&self, read: ReadAt, buffers: &Buffers, at: u64, end: u64) -> io::Result<Option<Bytes>> {
-        match self {
-            VersionCopy::Entry(entry) => entry.read(read, buffers, at, end),
-            VersionCopy::File(copy) => {
-                let len = usize::try_from((end - at).min(PIECE_BYTES)).unwrap_or_default();
-                buffers.filled(len, |room| read(&copy.file, room, at)).map(Some)
-            }
-            VersionCopy::Nowhere => Ok(None),
-        }
-    }
-}
-
 /// A range that is being read.
 struct Reading {
     cache: Cache,
-    store: Arc<dyn ObjectStore>,
+    source: Source,
     version: Arc<Version>,
     copy: VersionCopy,
     at: u64,
@@ -99,18 +57,23 @@ pub(crate) fn is_lost(error: &Error) -> bool {
     matches!(error, Error::Precondition { .. } | Error::NotFound { .. } | Error::NotModified { .. })
 }
 
+/// Returns true if the store does not permit the request.
+pub(crate) fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
+}
+
 /// Returns the bytes of a range. `answer` is a response of the store, if there already is one.
 pub(crate) async fn read(
     cache: &Cache,
-    store: &Arc<dyn ObjectStore>,
+    source: &Source,
     (version, copy): (&Arc<Version>, VersionCopy),
     range: Range<u64>,
     answer: Option<GetResult>,
-    reader: &Reader,
+    sends_files: bool,
 ) -> BoxStream<'static, Result<Bytes>> {
     let mut reading = Reading {
         cache: cache.clone(),
-        store: Arc::clone(store),
+        source: source.clone(),
         version: Arc::clone(version),
         copy,
         at: range.start,
@@ -118,7 +81,7 @@ pub(crate) async fn read(
         incoming: None,
         fruitless: 0,
         is_impatient: false,
-        sends_files: reader.sends_files,
+        sends_files,
     };
     if let Some(entry) = reading.copy.entry() {
         cache.note_use(entry);
@@ -187,12 +150,8 @@ impl Reading {
     /// Returns the next bytes without reading them, if a socket can take them from their file.
     fn sendable(&self) -> Option<Bytes> {
         let range = self.at..self.end.min(self.at + SENT_BYTES_MAX);
-        match &self.copy {
-            _ if !self.sends_files || self.end - self.at < SENT_BYTES_MIN => None,
-            VersionCopy::Entry(entry) => entry.sendable(range),
-            VersionCopy::File(copy) => copy.map.part(&copy.file, self.version.meta.size, range).ok()?,
-            VersionCopy::Nowhere => None,
-        }
+        let is_worth_it = self.sends_files && self.end - self.at >= SENT_BYTES_MIN;
+        is_worth_it.then(|| self.copy.sendable(self.version.meta.size, range))?
     }
 
     /// Reads from this machine: directly what is in memory, and on another thread what is on the disk.
@@ -220,6 +179,9 @@ impl Reading {
 
     /// Requests all missing bytes from here on. If they will be kept, the request covers whole blocks.
     async fn ask(&mut self) -> Result<()> {
+        if matches!(&self.copy, VersionCopy::File(file) if file.is_changed()) {
+            return Err(replaced(&self.version.meta.location));
+        }
         if !self.is_impatient && self.wait_for_another().await {
             return Ok(());
         }
@@ -246,8 +208,13 @@ impl Reading {
             range: Some(GetRange::Bounded(from..to)),
             ..GetOptions::default()
         };
+        // Another reader may have begun while this one looked at the disk.
+        if !self.is_impatient && entry.as_ref().is_some_and(|entry| entry.is_coming(at)) {
+            self.fruitless -= 1;
+            return Ok(());
+        }
         let fetch = entry.map(|entry| entry.begin_fetch(from..to));
-        let answer = self.store.get_opts(&meta.location, options).await?;
+        let answer = self.source.fetch(&meta.location, options).await?;
         if !is_same(&answer.meta, meta) || answer.range.start != from {
             return Err(replaced(&meta.location));
         }
@@ -264,14 +231,18 @@ impl Reading {
         if !entry.is_coming(self.at) {
             return false;
         }
-        // A slow reader, or one whose bytes are not kept, holds up this one only once.
-        self.is_impatient = tokio::time::timeout(COMING_MAX, moved).await.is_err();
+        // A slow reader holds up this one only once. A slow store would not be faster with a second request.
+        self.is_impatient =
+            tokio::time::timeout(COMING_MAX, moved).await.is_err() && !entry.is_awaited(self.at);
         true
     }
 
     /// Continues with a response of the store, and keeps its whole blocks if they were announced.
     fn take(&mut self, answer: GetResult, fetch: Option<Fetch>) {
         let (from, to) = (answer.range.start, answer.range.end);
+        if let Some(fetch) = &fetch {
+            fetch.set_awaited(false);
+        }
         let keeping = fetch.map(|fetch| Keeping {
             cache: self.cache.clone(),
             blocks: BytesMut::new(),
@@ -313,7 +284,12 @@ struct Incoming {
 
 impl Incoming {
     async fn next(&mut self) -> Option<Result<Bytes>> {
-        let piece = match self.body.next().await? {
+        let set_awaited =
+            |is_awaited| self.keeping.iter().for_each(|keeping| keeping.fetch.set_awaited(is_awaited));
+        set_awaited(true);
+        let piece = self.body.next().await;
+        set_awaited(false);
+        let piece = match piece? {
             Ok(piece) => piece,
             Err(error) => return Some(Err(error)),
         };
@@ -389,33 +365,5 @@ impl Keeping {
         if is_last && let Some(writing) = self.writing.take() {
             let _lost = writing.await;
         }
-    }
-}
-
-/// Finds files that contain objects.
-pub trait Copies: fmt::Debug + Send + Sync + 'static {
-    /// Returns a file with exactly the bytes of this version. It may wait for a disk.
-    fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy>;
-
-    /// Returns the metadata of an object that never changes, so that its store need not be asked. It may wait
-    /// for a disk.
-    fn meta(&self, _location: &Path) -> Option<ObjectMeta> {
-        None
-    }
-}
-
-/// A file, and a pin that keeps it unchanged while it is read.
-#[derive(Debug)]
-pub struct LocalCopy {
-    file: File,
-    map: Map,
-    _pin: Box<dyn Any + Send + Sync>,
-}
-
-impl LocalCopy {
-    /// Creates a copy. The pin is dropped when nobody reads the file any more. An open file needs no pin
-    /// against its removal.
-    pub fn new(file: File, pin: impl Any + Send + Sync) -> LocalCopy {
-        LocalCopy { file, map: Map::default(), _pin: Box::new(pin) }
     }
 }

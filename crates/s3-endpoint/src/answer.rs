@@ -29,9 +29,33 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) const READ_ONLY: Refusal = Refusal::new(403, "AccessDenied", "this endpoint only reads");
-    pub(crate) const NO_BUCKET: Refusal =
-        Refusal::new(404, "NoSuchBucket", "no bucket of this name is served");
+    pub(crate) const READ_ONLY: Refusal =
+        Refusal::new(403, "AccessDenied", "this endpoint only reads: send writes to the bucket itself");
+    /// Not 404, because clients take that for a bucket without data.
+    pub(crate) const NOT_SERVED: Refusal = Refusal::new(
+        403,
+        "AccessDenied",
+        "no bucket of this name is served here: name it with --bucket, or read it from its own endpoint",
+    );
+    pub(crate) const NO_BUCKET: Refusal = Refusal::new(404, "NoSuchBucket", "there is no such bucket");
+    pub(crate) const NO_VERSION: Refusal = Refusal::new(404, "NoSuchVersion", "there is no such version");
+    pub(crate) const ITSELF: Refusal =
+        Refusal::new(400, buckets::ITSELF, "this endpoint has sent the request itself");
+    pub(crate) const ODD_KEY: Refusal = Refusal::new(
+        400,
+        "InvalidURI",
+        "the key is not a plain path, so it can only be read from the bucket itself",
+    );
+    pub(crate) const CUSTOMER_KEY: Refusal = Refusal::new(
+        400,
+        "InvalidRequest",
+        "an object that is encrypted with the client's own key can only be read from the bucket itself",
+    );
+    pub(crate) const HAS_VERSIONS: Refusal = Refusal::new(
+        501,
+        "NotImplemented",
+        "objects here have versions: ask the bucket itself for its setting",
+    );
     pub(crate) const NO_KEY: Refusal = Refusal::new(404, "NoSuchKey", "there is no such object");
     pub(crate) const NO_HOST: Refusal = Refusal::new(400, "InvalidRequest", "the request names no host");
     pub(crate) const OTHER_HOST: Refusal = Refusal::new(
@@ -61,8 +85,6 @@ impl Refusal {
     pub(crate) const BAD_TEXT: Refusal = Refusal::new(400, "InvalidURI", "the address is not UTF-8");
     pub(crate) const BAD_ARGUMENT: Refusal =
         Refusal::new(400, "InvalidArgument", "an argument has no valid value");
-    pub(crate) const OTHER_DELIMITER: Refusal =
-        Refusal::new(501, "NotImplemented", "the only delimiter is /");
     pub(crate) const NOT_IMPLEMENTED: Refusal =
         Refusal::new(501, "NotImplemented", "only objects and lists of them can be read");
     pub(crate) const NO_PART: Refusal =
@@ -88,12 +110,17 @@ impl Refusal {
     pub(crate) fn of(error: &object_store::Error) -> Refusal {
         use object_store::Error as Store;
         match error {
-            Store::NotFound { .. } => Refusal::NO_KEY,
+            Store::NotFound { .. } => match Reason::of(error).code() {
+                Some("NoSuchBucket" | "ContainerNotFound") => Refusal::NO_BUCKET,
+                Some("NoSuchVersion") => Refusal::NO_VERSION,
+                _ => Refusal::NO_KEY,
+            },
             Store::Precondition { .. } => Refusal::REPLACED,
             _ => {
                 let reason = Reason::of(error);
                 let (status, code) = match reason.status() {
                     Some(401 | 403) => (403, "AccessDenied"),
+                    None if matches!(error, Store::PermissionDenied { .. }) => (403, "AccessDenied"),
                     Some(404) => (404, "NoSuchBucket"),
                     _ if reason.is_transient() => (503, "SlowDown"),
                     // A person has to do something, so clients should not repeat the request.

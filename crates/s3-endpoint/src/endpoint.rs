@@ -7,123 +7,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
-use buckets::{FromMemory, Outage};
+use buckets::OWN_VIA;
 use chrono::DateTime;
 use futures_util::future::BoxFuture;
-use host::{Clock, Disk};
+use host::Clock;
 use http_server::{Server, Times, header, is_this_machine};
 use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderMap, HeaderValue};
+use hyper::header::{HOST, HeaderValue, VIA};
 use hyper::{Method, Request, Response};
-use object_store::{Error, ObjectStore};
 use tokio::net::TcpListener;
 
-use crate::answer::{Answer, Answers, Body, Refusal, whole, xml};
+use crate::answer::{Answer, Answers, Body, Refusal, xml};
+use crate::bucket::Bucket;
 use crate::keys::Keys;
-use crate::pages::{Others, Pages};
-use crate::request::{self, Call, List};
-use crate::{listing, objects};
+use crate::{listing, other_service, request};
+
+/// A request with this header wants an object that is encrypted with the client's own key.
+const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
 
 /// Answers requests whose path begins with a certain word, which is not the name of a bucket.
 pub type Route = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
-
-/// Where workers find the listings that others remember.
-pub const LISTS: &str = ".loghold-lists/";
-
-/// A store that is served.
-#[derive(Clone, Debug)]
-pub struct Bucket {
-    pub(crate) store: Arc<dyn ObjectStore>,
-    pub(crate) is_sorted: bool,
-    is_remote: bool,
-    pub(crate) pages: Arc<Pages>,
-    /// For a bucket that only other workers read: the lists that they may ask for.
-    shared: Option<Arc<Pages>>,
-}
-
-impl Bucket {
-    /// Creates a bucket whose store lists objects in the order of their keys. S3 does, except for directory
-    /// buckets, and so does Google Cloud Storage. Each page is returned as soon as it is read.
-    pub fn sorted(store: Arc<dyn ObjectStore>) -> Bucket {
-        Bucket {
-            store,
-            is_sorted: true,
-            is_remote: true,
-            pages: Arc::new(Pages::new(Arc::default(), None, None)),
-            shared: None,
-        }
-    }
-
-    /// Creates a bucket whose store lists objects in any order, such as a directory, or Azure with real
-    /// folders. The whole listing is read for its first page.
-    pub fn unsorted(store: Arc<dyn ObjectStore>) -> Bucket {
-        Bucket { is_sorted: false, is_remote: false, ..Bucket::sorted(store) }
-    }
-
-    /// Shares the knowledge whether the store answers. Others that use the store add to it. Keeps listings in
-    /// a directory of its own, so that they can be served after a restart too, while the store does not
-    /// answer. If there are others that serve the same bucket, the listings that readers use are kept recent,
-    /// and a recent one is used as soon as the store is silent.
-    #[must_use]
-    pub fn knowing_on(self, outage: Arc<Outage>, disk: Disk, others: Option<Others>) -> Bucket {
-        Bucket { pages: Arc::new(Pages::new(outage, Some(disk), others)), is_remote: true, ..self }
-    }
-
-    /// Makes this the bucket that the other workers read. It has the listings that `served` remembers, as
-    /// objects below [`LISTS`]. It is left out of the list of buckets, so clients have to know its name.
-    #[must_use]
-    pub fn for_others(self, served: &Bucket) -> Bucket {
-        Bucket { shared: Some(Arc::clone(&served.pages)), ..self }
-    }
-
-    async fn answer(&self, name: &str, call: Call, headers: &HeaderMap, server: &Server) -> Answer {
-        match call {
-            Call::Location => Ok(xml(listing::empty("LocationConstraint"))),
-            Call::Versioning => Ok(xml(listing::empty("VersioningConfiguration"))),
-            Call::Head => {
-                let mut answer = Response::new(whole(bytes::Bytes::new()));
-                answer.headers_mut().insert("x-amz-bucket-region", HeaderValue::from_static("us-east-1"));
-                Ok(answer)
-            }
-            Call::List(list) => {
-                if self.pages.begins_use(&list) {
-                    tokio::spawn(self.clone().keep_recent(name.to_owned(), list.clone()));
-                }
-                let (page, from_memory) =
-                    self.list(name, &list).await.map_err(|error| Refusal::of(&error))?;
-                let mut answer = xml(page);
-                objects::mark(answer.headers_mut(), from_memory);
-                Ok(answer)
-            }
-            Call::Object(call) => {
-                if let Some((pages, name)) = self.shared.as_ref().zip(call.key.strip_prefix(LISTS)) {
-                    return pages.shared(name).map(xml).ok_or(Refusal::NO_KEY);
-                }
-                let reader = objects::reader(headers, self.pages.version(&call.key), server);
-                objects::object(&*self.store, &call, headers, reader).await
-            }
-        }
-    }
-
-    async fn list(&self, name: &str, list: &List) -> Result<(String, Option<FromMemory>), Error> {
-        let page = listing::page(name, self, list);
-        // A directory is never away, and checking that would cost as much as listing it.
-        if self.is_remote {
-            self.pages.ask(&self.store, list, page).await
-        } else {
-            page.await.map(|page| (page, None))
-        }
-    }
-
-    /// Reads a list again and again while readers ask for it now and then. So it is recent when the store
-    /// fails, and the failure is usually noticed before a reader has to wait.
-    async fn keep_recent(self, name: String, list: List) {
-        while self.pages.is_still_in_use(&list).await {
-            // The next reader sees an error too.
-            drop(self.list(&name, &list).await);
-        }
-    }
-}
 
 /// Serves buckets at an address. Cloning is cheap.
 #[derive(Clone)]
@@ -135,6 +38,7 @@ pub struct Endpoint {
     requests: Arc<AtomicU64>,
     route: Option<(String, Route)>,
     answers: Answers,
+    refuses_own: bool,
 }
 
 impl Endpoint {
@@ -143,7 +47,7 @@ impl Endpoint {
         let buckets: BTreeMap<String, Bucket> = buckets.into_iter().collect();
         let (answers, buckets) = (Answers::of(buckets.keys()), Arc::new(buckets));
         let (server, clock, requests) = (Server::default(), Clock::system(), Arc::default());
-        Endpoint { buckets, keys: None, server, clock, requests, route: None, answers }
+        Endpoint { buckets, keys: None, server, clock, requests, route: None, answers, refuses_own: false }
     }
 
     /// Only answers requests that are signed with one of these keys, under any host name that leads here.
@@ -165,7 +69,14 @@ impl Endpoint {
         Endpoint { server, ..self }
     }
 
-    /// Goes on with the counters of an endpoint that this one replaces.
+    /// Refuses the requests that this process sends to its own stores. One of them comes here if a store's
+    /// address leads to this endpoint, and its answer would send the next.
+    #[must_use]
+    pub fn refusing_own_requests(self) -> Endpoint {
+        Endpoint { refuses_own: true, ..self }
+    }
+
+    /// Continues the counters of an endpoint that this one replaces.
     #[must_use]
     pub fn counting_on(self, before: &Endpoint) -> Endpoint {
         Endpoint {
@@ -203,6 +114,9 @@ impl Endpoint {
             }
             return route(request).await;
         }
+        if let Some(refusal) = other_service::refusal(request.headers()) {
+            return refusal;
+        }
         let answer = self.answered(&request).await;
         let mut answer = answer.unwrap_or_else(|refusal| refusal.answer(is_head, request.uri().path(), &id));
         if let Ok(id) = HeaderValue::from_str(&id) {
@@ -218,6 +132,10 @@ impl Endpoint {
     }
 
     async fn answered(&self, request: &Request<Incoming>) -> Answer {
+        let is_own = |via: &HeaderValue| via.to_str().is_ok_and(|via| via.contains(&*OWN_VIA));
+        if self.refuses_own && request.headers().get_all(VIA).iter().any(is_own) {
+            return Err(Refusal::ITSELF);
+        }
         // This is checked before the signature, so that a client that tries to write does not look for a
         // mistake in its key.
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -226,6 +144,9 @@ impl Endpoint {
         if let Some(keys) = &self.keys {
             keys.check(request, DateTime::from(self.clock.wall()))?;
         }
+        if request.headers().contains_key(CUSTOMER_KEY) {
+            return Err(Refusal::CUSTOMER_KEY);
+        }
         let host = (header(request.headers(), HOST), self.keys.is_some());
         let is_bucket = |name: &str| self.buckets.contains_key(name);
         let Some((name, call)) = request::read(request.method(), request.uri(), host, is_bucket)? else {
@@ -233,11 +154,11 @@ impl Endpoint {
             let listed = self
                 .buckets
                 .iter()
-                .filter(|(name, bucket)| bucket.shared.is_none() && name.starts_with(&prefix));
+                .filter(|(name, bucket)| !bucket.is_for_others() && name.starts_with(&prefix));
             return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
         };
-        let bucket = self.buckets.get(&name).ok_or(Refusal::NO_BUCKET)?;
-        let answer = bucket.answer(&name, call, request.headers(), &self.server).await;
+        let bucket = self.buckets.get(&name).ok_or(Refusal::NOT_SERVED)?;
+        let answer = bucket.answer(&name, call, request.headers(), self.server.has_tls()).await;
         let status = answer.as_ref().map_or_else(|refusal| refusal.status, |answer| answer.status().as_u16());
         self.answers.note(&name, status);
         answer
@@ -250,43 +171,5 @@ impl fmt::Debug for Endpoint {
             .field("buckets", &self.buckets)
             .field("keys", &self.keys)
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::ready;
-    use std::time::Duration;
-
-    use object_store::ObjectStoreExt;
-    use object_store::memory::InMemory;
-    use object_store::path::Path;
-
-    use super::*;
-    use crate::pages::{READ_EVERY, READS_MAX, file_name};
-
-    #[tokio::test(start_paused = true)]
-    async fn a_list_stays_recent_while_readers_use_it() {
-        let (store, dir) = (Arc::new(InMemory::new()), tempfile::tempdir().unwrap());
-        let others: Others = Arc::new(|_| Box::pin(ready(Vec::new())));
-        let bucket = Bucket::sorted(Arc::clone(&store) as Arc<dyn ObjectStore>).knowing_on(
-            Arc::default(),
-            Disk::open(dir.path()).unwrap(),
-            Some(others),
-        );
-        let list = List { keys_max: 10, ..List::default() };
-        let name = file_name(&list);
-        assert!(bucket.pages.shared(&name).is_none());
-        bucket.answer("data", Call::List(list), &HeaderMap::new(), &Server::default()).await.unwrap();
-        for (key, wait, is_listed) in [
-            ("first", READ_EVERY, true),
-            ("second", READ_EVERY * READS_MAX, true),
-            ("third", READ_EVERY * 3, false),
-        ] {
-            store.put(&Path::from(key), "content".into()).await.unwrap();
-            tokio::time::sleep(wait + Duration::from_secs(1)).await;
-            let page = bucket.pages.shared(&name).unwrap();
-            assert_eq!(page.contains(key), is_listed, "{key}: {page}");
-        }
     }
 }

@@ -9,7 +9,7 @@
 //! use s3_endpoint::{Bucket, Endpoint};
 //!
 //! let files = Arc::new(LocalFileSystem::new_with_prefix("/srv/data")?);
-//! let endpoint = Endpoint::new([("data".to_owned(), Bucket::unsorted(files))]);
+//! let endpoint = Endpoint::new([("data".to_owned(), Bucket::new(files))]);
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:9000").await?;
 //! endpoint.serve(listener, std::future::pending()).await;
 //! # Ok(())
@@ -21,14 +21,21 @@
 //! be this machine, so that no web page can read here.
 
 mod answer;
+mod bucket;
 mod endpoint;
 mod keys;
+mod lister;
 mod listing;
 mod objects;
+mod other_service;
+mod page_files;
 mod pages;
 mod request;
 
 pub use answer::{Answers, Body, whole};
-pub use endpoint::{Bucket, Endpoint, LISTS, Route};
+pub use bucket::{Bucket, LISTS};
+pub use endpoint::{Endpoint, Route};
 pub use keys::Keys;
+pub use lister::{Lister, Walk, Walked, WholeFolder, is_token_of_a_walk};
+pub use page_files::Room;
 pub use pages::Others;

@@ -2,33 +2,83 @@
 
 use std::time::SystemTime;
 
-use buckets::{FromMemory, Reader};
+use buckets::{FromMemory, Reader, Stored};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
-use http_server::{Server, header};
+use http_server::header;
 use hyper::body::Frame;
 use hyper::header::{
-    ACCEPT_RANGES, AGE, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
-    HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, LAST_MODIFIED,
-    RANGE, USER_AGENT, WARNING,
+    ACCEPT_RANGES, AGE, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
+    HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
+    IF_UNMODIFIED_SINCE, LAST_MODIFIED, RANGE, WARNING,
 };
 use hyper::{Response, StatusCode};
 use object_store::path::Path;
-use object_store::{Extensions, GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{
+    Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload, ObjectMeta, ObjectStore,
+};
 
 use crate::answer::{Answer, Refusal, whole};
 use crate::request::{ObjectCall, range};
 
+/// The type of an object that has none.
+const ANY_BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
+
 /// Answers a HEAD or GET request for an object.
 pub(crate) async fn object(
     store: &dyn ObjectStore,
+    location: &Path,
     call: &ObjectCall,
     headers: &HeaderMap,
     reader: Reader,
 ) -> Answer {
-    // A key that is not a plain path, such as `folder/`, never names an object here.
-    let key = call.key.as_str();
-    let location = Path::parse(key).ok().filter(|path| path.as_ref() == key).ok_or(Refusal::NO_KEY)?;
+    let wanted = wanted(call, headers)?;
+    let get = async |range: Option<GetRange>, head: bool, reader: &Reader| {
+        let mut extensions = Extensions::default();
+        extensions.insert(reader.clone());
+        let options =
+            GetOptions { range, head, version: call.version.clone(), extensions, ..GetOptions::default() };
+        store.get_opts(location, options).await
+    };
+    let is_beyond =
+        |found: &GetResult| wanted.as_ref().is_some_and(|range| range.as_range(found.meta.size).is_err());
+    let may_get_all = wanted.is_some() && !call.is_head && headers.contains_key(IF_RANGE);
+    let found = match get(wanted.clone().filter(|_| !call.is_head), call.is_head, &reader).await {
+        // The version that `If-Range` names is lost.
+        Err(Error::Precondition { .. }) if may_get_all && !headers.contains_key(IF_MATCH) => None,
+        Err(error @ Error::Generic { .. }) if wanted.is_some() && !call.is_head => {
+            Some(get(None, true, &reader).await.ok().filter(is_beyond).ok_or_else(|| Refusal::of(&error))?)
+        }
+        found => Some(found.map_err(|error| Refusal::of(&error))?),
+    };
+    // A client that has a part of another version gets all of this one.
+    match found {
+        Some(found) if is_range_of(headers, &found.meta) => judged(found, wanted, call, headers).await,
+        Some(found) if !may_get_all => judged(found, None, call, headers).await,
+        _ => {
+            let reader = Reader { if_match: header(headers, IF_MATCH).map(str::to_owned), ..reader };
+            judged(get(None, false, &reader).await.map_err(|error| Refusal::of(&error))?, None, call, headers)
+                .await
+        }
+    }
+}
+
+/// Answers a request for an object of which only the description is needed.
+pub(crate) async fn without_bytes(
+    meta: ObjectMeta,
+    from_memory: Option<FromMemory>,
+    call: &ObjectCall,
+    headers: &HeaderMap,
+) -> Answer {
+    let (payload, range) = (GetResultPayload::Stream(stream::empty().boxed()), 0..meta.size);
+    let (attributes, mut extensions): (_, Extensions) = Default::default();
+    from_memory.map(|from_memory| extensions.insert(from_memory));
+    judged(GetResult { payload, meta, range, attributes, extensions }, wanted(call, headers)?, call, headers)
+        .await
+}
+
+/// Returns the range that a request asks for.
+fn wanted(call: &ObjectCall, headers: &HeaderMap) -> Result<Option<GetRange>, Refusal> {
     // A condition that cannot be read must not count as met, and a part and a range cannot both be sent.
     let is_unreadable = |name| headers.get(name).is_some_and(|value| value.to_str().is_err());
     if is_unreadable(IF_MATCH)
@@ -37,42 +87,34 @@ pub(crate) async fn object(
     {
         return Err(Refusal::BAD_ARGUMENT);
     }
-    let wanted = if call.is_first_part { Some(GetRange::Offset(0)) } else { range(header(headers, RANGE)) };
-    let get = async |range: Option<GetRange>| {
-        let mut extensions = Extensions::default();
-        extensions.insert(reader.clone());
-        let options = GetOptions { range, head: call.is_head, extensions, ..GetOptions::default() };
-        store.get_opts(&location, options).await
-    };
-    let found = match get(wanted.clone().filter(|_| !call.is_head)).await {
-        Ok(found) => found,
-        Err(error) if wanted.is_some() && matches!(error, object_store::Error::Generic { .. }) => {
-            let beyond_end = beyond_end(store, &location, wanted.as_ref()).await;
-            return Err(beyond_end.unwrap_or_else(|| Refusal::of(&error)));
-        }
-        Err(error) => return Err(Refusal::of(&error)),
-    };
-    // A client that has a part of another version gets all of this one.
-    let is_other = wanted.is_some() && !is_range_of(headers, &found.meta);
-    let (found, wanted) = if is_other && !call.is_head {
-        (get(None).await.map_err(|error| Refusal::of(&error))?, None)
-    } else {
-        (found, wanted.filter(|_| !is_other))
-    };
+    Ok(if call.is_first_part { Some(GetRange::Offset(0)) } else { range(header(headers, RANGE)) })
+}
+
+/// Answers with what the store has given, if that meets the conditions and has the range.
+async fn judged(
+    found: GetResult,
+    wanted: Option<GetRange>,
+    call: &ObjectCall,
+    headers: &HeaderMap,
+) -> Answer {
     let size = found.meta.size;
-    // The last 0 bytes, and the last bytes of an empty object, are not valid ranges.
-    let is_no_range = |range: &GetRange| range.as_range(size).ok().is_none_or(|range| range.is_empty());
-    if wanted.as_ref().is_some_and(is_no_range) && !(call.is_first_part && size == 0) {
-        return Err(Refusal::beyond(size));
-    }
     let status = match judge(headers, &found.meta)? {
         StatusCode::OK if wanted.is_some() => StatusCode::PARTIAL_CONTENT,
         status => status,
     };
-    let range = wanted.and_then(|wanted| wanted.as_range(size).ok()).unwrap_or(0..size);
-    let mut answer = answer(found, status, range, call.is_head || status == StatusCode::NOT_MODIFIED).await?;
+    // The last 0 bytes, and the last bytes of an empty object, are not valid ranges.
+    let range = wanted.and_then(|wanted| wanted.as_range(size).ok()).filter(|range| !range.is_empty());
+    if status == StatusCode::PARTIAL_CONTENT && range.is_none() && !(call.is_first_part && size == 0) {
+        return Err(Refusal::beyond(size));
+    }
+    let is_without_body = call.is_head || status == StatusCode::NOT_MODIFIED || size == 0;
+    let mut answer = answer(found, status, range.unwrap_or(0..size), is_without_body).await?;
     for (name, value) in &call.shown {
         put(answer.headers_mut(), HeaderName::from_static(name), value);
+    }
+    // A browser must not run a stored page as one of this address, because it could read all buckets here.
+    if answer.headers().get(CONTENT_TYPE) != Some(&ANY_BYTES) {
+        answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     }
     Ok(answer)
 }
@@ -81,14 +123,12 @@ fn time(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(header(headers, name)?).ok()
 }
 
-/// Requests of the same program probably belong to the same query. `listed` is the version that the reader
-/// probably saw in a list, if that list came from memory.
-pub(crate) fn reader(headers: &HeaderMap, listed: Option<String>, server: &Server) -> Reader {
-    let program = header(headers, USER_AGENT).unwrap_or_default();
-    let kind = program.bytes().fold(0, |kind: u64, byte| kind.wrapping_mul(31).wrapping_add(byte.into()));
-    let if_range = || header(headers, IF_RANGE).filter(|tag| tag.contains('"'));
-    let if_match = header(headers, IF_MATCH).or_else(if_range).map(str::to_owned).or(listed);
-    Reader { kind, if_match, sends_files: !server.has_tls() }
+/// Returns what the store needs to know about a request. `listed` is the object's version in a list from memory.
+pub(crate) fn reader(headers: &HeaderMap, listed: Option<String>, has_tls: bool) -> Reader {
+    let if_range =
+        || header(headers, IF_RANGE).filter(|tag| tag.contains('"') && headers.contains_key(RANGE));
+    let if_match = header(headers, IF_MATCH).or_else(if_range).map(str::to_owned);
+    Reader { if_match, listed, sends_files: !has_tls }
 }
 
 /// Whether the client wants a range of this version, and not all of it.
@@ -123,12 +163,6 @@ fn seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Returns a refusal if the range begins after the end of the object.
-async fn beyond_end(store: &dyn ObjectStore, location: &Path, wanted: Option<&GetRange>) -> Option<Refusal> {
-    let size = store.head(location).await.ok()?.size;
-    wanted?.as_range(size).is_err().then(|| Refusal::beyond(size))
-}
-
 async fn answer(
     found: GetResult,
     status: StatusCode,
@@ -136,6 +170,7 @@ async fn answer(
     is_without_body: bool,
 ) -> Answer {
     let (meta, from_memory) = (found.meta.clone(), found.extensions.get::<FromMemory>().copied());
+    let stored = Stored::of(&found);
     let body = if is_without_body {
         whole(bytes::Bytes::new())
     } else {
@@ -155,11 +190,22 @@ async fn answer(
         let last = range.end.saturating_sub(1);
         put(headers, CONTENT_RANGE, &format!("bytes {}-{last}/{}", range.start, meta.size));
     }
-    put(headers, ACCEPT_RANGES, "bytes");
-    put(headers, CONTENT_TYPE, "application/octet-stream");
-    put(headers, LAST_MODIFIED, &httpdate::fmt_http_date(SystemTime::from(meta.last_modified)));
-    if let Some(etag) = quoted_etag(&meta) {
-        put(headers, ETAG, &etag);
+    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    for (name, value) in stored.iter() {
+        headers.append(name, value.clone());
+    }
+    headers.entry(CONTENT_TYPE).or_insert(ANY_BYTES);
+    // The format has no dates before 1970.
+    put(
+        headers,
+        LAST_MODIFIED,
+        &httpdate::fmt_http_date(SystemTime::from(meta.last_modified).max(SystemTime::UNIX_EPOCH)),
+    );
+    if let Some(etag) = &meta.e_tag {
+        put(headers, ETAG, &quoted(etag));
+    }
+    if let Some(version) = &meta.version {
+        put(headers, HeaderName::from_static("x-amz-version-id"), version);
     }
     mark(headers, from_memory);
     Ok(answer)
@@ -169,9 +215,7 @@ async fn answer(
 pub(crate) fn mark(headers: &mut HeaderMap, from_memory: Option<FromMemory>) {
     let Some(FromMemory { age }) = from_memory else { return };
     put(headers, WARNING, "110 loghold \"the bucket does not answer: this is what it said last\"");
-    if let Some(age) = age {
-        put(headers, AGE, &age.as_secs().to_string());
-    }
+    put(headers, AGE, &age.as_secs().to_string());
 }
 
 /// Adds a header. A value that a header cannot contain is left out, because it may come from a store.
@@ -181,11 +225,9 @@ fn put(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     }
 }
 
-/// Returns the `ETag` in quotes, as every response needs it. Some stores, such as directories, leave them
-/// out.
-pub(crate) fn quoted_etag(meta: &ObjectMeta) -> Option<String> {
-    let etag = meta.e_tag.as_deref()?;
-    Some(if etag.ends_with('"') { etag.to_owned() } else { format!("\"{etag}\"") })
+/// Returns an `ETag` in quotes, as every response needs it. Some stores leave them out.
+pub(crate) fn quoted(etag: &str) -> String {
+    if etag.ends_with('"') { etag.to_owned() } else { format!("\"{etag}\"") }
 }
 
 /// Returns true if the tags of a condition include this one.

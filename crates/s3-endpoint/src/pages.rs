@@ -1,20 +1,18 @@
-//! `Pages`: keeps listings between requests. These are the unread rest of a listing for its next page, and
-//! the last answers, for the time in which the store does not answer.
+//! `Pages`: remembers the last answers to requests for lists, for the time in which the store does not answer.
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use buckets::{FromMemory, Outage};
-use futures_util::TryStreamExt;
+use buckets::{FromMemory, Outage, Reason, probe};
 use futures_util::future::{BoxFuture, join};
-use futures_util::stream::BoxStream;
-use host::{Clock, Disk, locked};
+use host::{Clock, locked};
 use object_store::{Error, ObjectStore};
+use tokio::task::spawn_blocking;
 
-use crate::listing::{self, Line};
+use crate::listing;
+use crate::page_files::{Kept, PageFiles, decoded, encoded, sum_of};
 use crate::request::List;
 
 /// If a page takes longer, a second request checks whether the store answers at all.
@@ -38,35 +36,18 @@ const PASSING_MAX: Duration = Duration::from_secs(2);
 /// If the store is silent for this long, the others are asked for a list too.
 const OTHERS_AFTER: Duration = Duration::from_secs(1);
 
-/// The total size of the pages that are kept. A page of a thousand keys has 300 KB.
-const BYTES_MAX: usize = 32 << 20;
-
-/// How long the rest of a listing is kept. After that, the next page comes from a new listing.
-const NEXT_PAGE_MAX: Duration = Duration::from_mins(1);
-
-/// The highest number of listings whose rest is kept.
-const LISTS_MAX: usize = 64;
-
-/// The rest of a listing.
-pub(crate) struct Rest {
-    /// The first line of the rest, which was already read.
-    pub(crate) next: Option<Line>,
-    pub(crate) lines: BoxStream<'static, Result<Line, Error>>,
-}
+/// How many versions of objects in remembered lists are known.
+const VERSIONS_MAX: usize = 200_000;
 
 /// Asks others that serve the same bucket for a list that they remember. The list is named by
 /// [`file_name`], and returned as by [`Pages::shared`].
 pub type Others = Arc<dyn Fn(String) -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
-/// Where a listing continues: its prefix, whether it is by folder, and the last key of the previous page.
-type Place = (String, bool, String);
-
 pub(crate) struct Pages {
+    source: Arc<dyn ObjectStore>,
     outage: Arc<Outage>,
     /// The last answers, by [`file_name`].
-    kept: Mutex<HashMap<String, Kept>>,
-    /// The directory in which the pages survive a restart.
-    disk: Option<Disk>,
+    files: Arc<PageFiles>,
     /// If there are others, a remembered list is better than waiting for a silent store.
     others: Option<Others>,
     /// The lists that are kept recent, and how often each was read since its last reader.
@@ -74,56 +55,66 @@ pub(crate) struct Pages {
     /// The versions of objects in lists that were answered from memory, by their keys. Copies of these
     /// objects are shown with the same versions. Otherwise engines believe that the objects were replaced.
     versions: Mutex<HashMap<String, String>>,
-    rests: Mutex<HashMap<Place, (Duration, Rest)>>,
     clock: Clock,
 }
 
-#[derive(Clone)]
-struct Kept {
-    page: String,
-    told: SystemTime,
-}
-
 impl Pages {
-    pub(crate) fn new(outage: Arc<Outage>, disk: Option<Disk>, others: Option<Others>) -> Pages {
-        let (kept, rests, in_use, versions) = Default::default();
-        Pages { outage, kept, disk, others, in_use, versions, rests, clock: Clock::system() }
+    pub(crate) fn new(
+        source: Arc<dyn ObjectStore>,
+        outage: Arc<Outage>,
+        files: PageFiles,
+        others: Option<Others>,
+    ) -> Pages {
+        let (in_use, versions) = Default::default();
+        Pages { source, outage, files: Arc::new(files), others, in_use, versions, clock: Clock::system() }
+    }
+
+    pub(crate) fn is_away(&self) -> bool {
+        self.outage.is_away() || self.outage.is_silent()
     }
 
     /// Returns the answer of the store, or its last one if it does not answer.
     pub(crate) async fn ask(
         &self,
-        store: &Arc<dyn ObjectStore>,
         list: &List,
         answer: impl Future<Output = Result<String, Error>>,
     ) -> Result<(String, Option<FromMemory>), Error> {
-        let kept = self.kept(&file_name(list));
-        let first = || async { store.list(None).try_next().await };
+        let told = self.clock.wall();
         let answer = tokio::select! {
             biased;
-            answer = self.outage.ask(|| self.clock.monotonic(), PATIENCE, answer, first) => answer,
-            newest = self.while_silent(list, kept.clone()) => {
-                self.look(store);
-                return Ok(self.remembered(newest));
+            answer = self.outage.ask(|| self.clock.monotonic(), PATIENCE, answer, || probe(&*self.source)) => answer,
+            newest = self.while_silent(list) => {
+                self.look();
+                return Ok(self.remembered(newest, list));
             }
         };
-        let Some(answer) = answer else {
-            let newest = self.newest(list, kept).await;
-            return Ok(self.remembered(newest.ok_or_else(|| self.outage.error())?));
+        let page = match answer {
+            None => {
+                return Ok(self.remembered(self.newest(list).await.ok_or_else(|| self.outage.error())?, list));
+            }
+            Some(Ok(page)) => page,
+            Some(Err(error)) => {
+                // A list that is refused must not come back during an outage.
+                if matches!(Reason::of(&error).status(), Some(401 | 403 | 404)) {
+                    let (files, name) = (Arc::clone(&self.files), file_name(list));
+                    spawn_blocking(move || files.forget(&name)).await?;
+                }
+                return Err(error);
+            }
         };
-        let answer = answer?;
-        self.keep(file_name(list), &answer);
-        Ok((answer, None))
+        // The store shows the versions itself again.
+        locked(&self.versions).clear();
+        Ok((self.keep(list, Kept { page, told }).await?.page, None))
     }
 
     /// Returns the newest list after two seconds without any answer of the store, if there are others: they have
     /// the objects too. Otherwise this never returns, and the reader waits until it is known whether the store is
     /// away, or only slow.
-    async fn while_silent(&self, list: &List, kept: Option<Kept>) -> Kept {
+    async fn while_silent(&self, list: &List) -> Kept {
         if self.others.is_some() {
             let newest = async {
                 tokio::time::sleep(OTHERS_AFTER).await;
-                self.newest(list, kept).await
+                self.newest(list).await
             };
             let (newest, ()) = join(newest, self.outage.silence()).await;
             if let Some(newest) = newest {
@@ -135,42 +126,45 @@ impl Pages {
 
     /// Returns the newest list that is remembered here or by others, unless it is too old. The others are not
     /// asked if the one from here is recent.
-    async fn newest(&self, list: &List, kept: Option<Kept>) -> Option<Kept> {
+    async fn newest(&self, list: &List) -> Option<Kept> {
+        let name = file_name(list);
+        let kept = self.kept(&name).await;
         let others = self.others.as_ref().filter(|_| !kept.as_ref().is_some_and(|kept| self.is_recent(kept)));
         let counts = |kept: &Kept| self.outage.remembers(self.age(kept));
         let Some(others) = others else { return kept.filter(counts) };
-        let name = file_name(list);
-        let theirs = others(name.clone()).await;
+        let theirs = others(name).await;
         let theirs = theirs.iter().filter_map(|text| {
             let (age, page) = decoded(text)?;
             Some(Kept { page: page.to_owned(), told: self.clock.wall().checked_sub(age)? })
         });
         let newest = theirs.chain(kept).max_by_key(|kept| kept.told)?;
-        locked(&self.kept).insert(name, newest.clone());
-        Some(newest).filter(counts)
+        self.keep(list, newest).await.ok().filter(counts)
     }
 
     /// Returns a list that is remembered here, after its age, for others. Their clocks may differ.
-    pub(crate) fn shared(&self, name: &str) -> Option<String> {
+    pub(crate) async fn shared(&self, name: &str) -> Option<String> {
         let is_name = name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let kept = self.kept(Some(name).filter(|_| is_name)?)?;
+        let kept = self.kept(Some(name).filter(|_| is_name)?).await?;
         Some(encoded(self.age(&kept).saturating_add(PASSING_MAX), &kept.page))
     }
 
     /// Finds out whether the store is away, although no reader waits for it.
-    fn look(&self, store: &Arc<dyn ObjectStore>) {
-        let (outage, store, clock) = (Arc::clone(&self.outage), Arc::clone(store), self.clock.clone());
+    fn look(&self) {
+        let (outage, source, clock) =
+            (Arc::clone(&self.outage), Arc::clone(&self.source), self.clock.clone());
         tokio::spawn(async move {
-            let first = || async { store.list(None).try_next().await };
-            outage.ask(|| clock.monotonic(), PATIENCE, first(), first).await
+            outage.ask(|| clock.monotonic(), PATIENCE, probe(&*source), || probe(&*source)).await
         });
     }
 
-    fn remembered(&self, kept: Kept) -> (String, Option<FromMemory>) {
+    fn remembered(&self, kept: Kept, list: &List) -> (String, Option<FromMemory>) {
         self.outage.count_from_memory();
-        locked(&self.versions).extend(listing::versions(&kept.page));
-        let age = Some(self.age(&kept));
-        (kept.page, Some(FromMemory { age }))
+        let mut versions = locked(&self.versions);
+        if self.others.is_some() && versions.len() < VERSIONS_MAX {
+            versions.extend(listing::versions(&kept.page));
+        }
+        let age = self.age(&kept);
+        (listing::for_request(kept.page, list), Some(FromMemory { age }))
     }
 
     /// Returns the version that an object has in the lists that were answered from memory.
@@ -211,66 +205,19 @@ impl Pages {
         self.clock.wall().duration_since(kept.told).unwrap_or_default()
     }
 
-    fn kept(&self, name: &str) -> Option<Kept> {
-        let kept = locked(&self.kept).get(name).cloned();
-        kept.or_else(|| self.read(name))
+    async fn kept(&self, name: &str) -> Option<Kept> {
+        let (files, name) = (Arc::clone(&self.files), name.to_owned());
+        spawn_blocking(move || files.read(&name)).await.ok()?
     }
 
-    fn keep(&self, name: String, page: &str) {
-        let now = self.clock.wall();
-        // The store shows the versions itself again.
-        locked(&self.versions).clear();
-        let mut kept = locked(&self.kept);
-        let before = kept.get_mut(&name).filter(|kept| kept.page == page);
-        if let Some(before) = before {
-            before.told = now;
-            return;
-        }
-        self.write(&name, page, now);
-        kept.insert(name, Kept { page: page.to_owned(), told: now });
-        if kept.values().map(|kept| kept.page.len()).sum::<usize>() > BYTES_MAX {
-            kept.clear();
-            self.forget();
-        }
-    }
-
-    /// Returns the lines after the previous page, if they were read with it.
-    pub(crate) fn take_rest(&self, list: &List) -> Option<Rest> {
-        let (at, rest) = locked(&self.rests).remove(&place(list, &list.after))?;
-        (self.clock.monotonic().saturating_sub(at) < NEXT_PAGE_MAX).then_some(rest)
-    }
-
-    /// Keeps the lines that follow a page. `last` is the last key of that page.
-    pub(crate) fn keep_rest(&self, of: &List, last: &str, rest: Rest) {
-        let now = self.clock.monotonic();
-        let mut rests = locked(&self.rests);
-        rests.retain(|_, (at, _)| now.saturating_sub(*at) < NEXT_PAGE_MAX);
-        if rests.len() < LISTS_MAX {
-            rests.insert(place(of, last), (now, rest));
-        }
-    }
-
-    fn read(&self, name: &str) -> Option<Kept> {
-        let file = self.disk.as_ref()?.open_file(Path::new(name)).ok()?;
-        let text = String::from_utf8(file.read_all(BYTES_MAX as u64).ok()?).ok()?;
-        let (told, page) = decoded(&text)?;
-        Some(Kept { page: page.to_owned(), told: UNIX_EPOCH.checked_add(told)? })
-    }
-
-    /// If this fails, the page is only missing after a restart.
-    fn write(&self, name: &str, page: &str, now: SystemTime) {
-        let Some(disk) = &self.disk else { return };
-        let path = Path::new(name);
-        let text = encoded(now.duration_since(UNIX_EPOCH).unwrap_or_default(), page);
-        let _was_none = disk.remove_file(path);
-        let _unwritten = disk.create_file(path).and_then(|file| file.write_all_at(text.as_bytes(), 0));
-    }
-
-    fn forget(&self) {
-        let Some(disk) = &self.disk else { return };
-        for entry in disk.list(Path::new("")).unwrap_or_default() {
-            let _stays = disk.remove_file(Path::new(&entry.name));
-        }
+    async fn keep(&self, list: &List, kept: Kept) -> Result<Kept, Error> {
+        let (files, name) = (Arc::clone(&self.files), file_name(list));
+        let is_later = list.place().is_some() || (list.is_first_version && !list.after.is_empty());
+        let write = move || {
+            files.write(&name, &kept, is_later);
+            kept
+        };
+        Ok(spawn_blocking(write).await?)
     }
 }
 
@@ -280,29 +227,23 @@ impl std::fmt::Debug for Pages {
     }
 }
 
-fn place(list: &List, after: &str) -> Place {
-    (list.prefix.clone(), list.is_by_folder, after.to_owned())
-}
-
-/// Returns a page after a time in seconds and its checksum, as it is kept and sent.
-fn encoded(time: Duration, page: &str) -> String {
-    format!("{} {}\n{page}", time.as_secs(), sum_of(page))
-}
-
-/// Returns `None` for a page that is not whole, for instance after a power cut.
-fn decoded(text: &str) -> Option<(Duration, &str)> {
-    let (head, page) = text.split_once('\n')?;
-    let (time, sum) = head.split_once(' ')?;
-    (sum == sum_of(page)).then_some((Duration::from_secs(time.parse().ok()?), page))
-}
-
+/// Returns the name under which a page is kept, and under which other workers ask for it. A store may give
+/// another token each time, so a later page is known by the last key before it. The text is part of the format.
 pub(crate) fn file_name(list: &List) -> String {
-    sum_of(&format!("{list:?}"))
-}
-
-fn sum_of(text: &str) -> String {
-    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    hex::encode(digest.as_ref().get(..16).unwrap_or_default())
+    let List { prefix, delimiter, keys_max, encodes_keys, is_first_version, .. } = list;
+    let (after, token) = match list.place() {
+        Some((key, _)) => (key.clone(), Some(hex::encode(key))),
+        None => (list.after.clone(), list.token.clone()),
+    };
+    let is_by_folder = match delimiter.as_str() {
+        "" => "false".to_owned(),
+        "/" => "true".to_owned(),
+        other => format!("{other:?}"),
+    };
+    sum_of(&format!(
+        "List {{ prefix: {prefix:?}, is_by_folder: {is_by_folder}, keys_max: {keys_max}, after: {after:?}, \
+         token: {token:?}, encodes_keys: {encodes_keys}, is_first_version: {is_first_version} }}"
+    ))
 }
 
 #[cfg(test)]
@@ -311,6 +252,20 @@ mod tests {
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
 
     use super::*;
+
+    /// Returns pages that remember one list of this age.
+    fn remembering(
+        source: &Arc<dyn ObjectStore>,
+        others: Option<Others>,
+        age: Duration,
+    ) -> (Pages, tempfile::TempDir) {
+        let dir = tempfile::tempdir().unwrap();
+        let files = PageFiles::open(host::Disk::open(dir.path()).unwrap(), u64::MAX);
+        let told = Clock::system().wall().checked_sub(age).unwrap();
+        files.write(&file_name(&List::default()), &Kept { page: "a page".to_owned(), told }, false);
+        let outage = Arc::new(Outage::default().reached_by(Arc::clone(source)));
+        (Pages::new(Arc::clone(source), outage, files, others), dir)
+    }
 
     #[tokio::test(start_paused = true)]
     async fn an_old_list_takes_two_seconds_when_the_store_is_silent_and_others_have_its_objects() {
@@ -324,23 +279,18 @@ mod tests {
             (Some(others), 25 * HOUR, 10, false),
             (None, 5 * HOUR, 10, true),
         ] {
-            let outage = Arc::new(Outage::default().reached_by(Arc::clone(&silent)));
-            let pages = Pages::new(outage, None, others);
-            let told = pages.clock.wall().checked_sub(age).unwrap();
-            locked(&pages.kept).insert(file_name(&List::default()), Kept { page: "a page".to_owned(), told });
+            let (pages, _dir) = remembering(&silent, others, age);
             let began = tokio::time::Instant::now();
-            let answer = pages.ask(&silent, &List::default(), std::future::pending()).await;
+            let answer = pages.ask(&List::default(), std::future::pending()).await;
             assert_eq!((began.elapsed().as_secs(), answer.is_ok()), (takes, is_shown), "{age:?}: {answer:?}");
         }
     }
 
-    #[test]
-    fn a_list_never_becomes_younger_when_it_is_passed_on() {
-        let pages = Pages::new(Arc::default(), None, None);
-        let (name, age) = (file_name(&List::default()), Duration::from_millis(119_900));
-        let told = pages.clock.wall().checked_sub(age).unwrap();
-        locked(&pages.kept).insert(name.clone(), Kept { page: "a page".to_owned(), told });
-        let passed_on = pages.shared(&name).unwrap();
+    #[tokio::test]
+    async fn a_list_never_becomes_younger_when_it_is_passed_on() {
+        let age = Duration::from_millis(119_900);
+        let (pages, _dir) = remembering(&(Arc::new(InMemory::new()) as Arc<dyn ObjectStore>), None, age);
+        let passed_on = pages.shared(&file_name(&List::default())).await.unwrap();
         assert!(decoded(&passed_on).unwrap().0 > age, "{passed_on}");
     }
 }

@@ -1,5 +1,6 @@
 //! Parses requests.
 
+use buckets::Query as PageQuery;
 use http_server::{is_this_machine, without_port};
 use hyper::{Method, Uri};
 use percent_encoding::percent_decode_str;
@@ -9,6 +10,9 @@ use crate::answer::Refusal;
 /// The highest number of lines in a page. S3 returns no more either.
 const KEYS_MAX: usize = 1000;
 
+/// Separates the two parts of a token.
+const IN_TOKEN: char = 'z';
+
 /// What is asked about a bucket.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Call {
@@ -16,7 +20,7 @@ pub(crate) enum Call {
     Head,
     /// Its region.
     Location,
-    /// Whether old versions are kept, which is never the case.
+    /// Whether old versions are kept.
     Versioning,
     List(List),
     Object(ObjectCall),
@@ -29,6 +33,7 @@ pub(crate) struct ObjectCall {
     pub(crate) is_head: bool,
     /// Whether all of it was requested as its first part.
     pub(crate) is_first_part: bool,
+    pub(crate) version: Option<String>,
     /// Headers that a signed URL adds to the response.
     pub(crate) shown: Vec<(&'static str, String)>,
 }
@@ -37,16 +42,43 @@ pub(crate) struct ObjectCall {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct List {
     pub(crate) prefix: String,
-    /// Whether keys that continue after the next `/` are shown as one folder.
-    pub(crate) is_by_folder: bool,
+    /// Keys that have this text after the prefix are shown as one line. It may be empty.
+    pub(crate) delimiter: String,
     pub(crate) keys_max: usize,
-    /// The page begins after this key.
+    /// The list begins after this key.
     pub(crate) after: String,
-    /// The token that contained this key, if there was one.
+    /// The token of the page before, as the client has sent it.
     pub(crate) token: Option<String>,
     pub(crate) encodes_keys: bool,
     /// Whether the first version of the call was used, as by rclone.
     pub(crate) is_first_version: bool,
+}
+
+impl List {
+    /// Returns the request to the store.
+    pub(crate) fn query(&self) -> PageQuery {
+        let (after, token) = self.place().unwrap_or_else(|| (self.after.clone(), None));
+        let (prefix, delimiter) = (self.prefix.clone(), self.delimiter.clone());
+        PageQuery {
+            prefix,
+            delimiter,
+            after,
+            token,
+            lines_max: self.keys_max,
+            needs_order: self.is_first_version,
+        }
+    }
+
+    /// Returns what its token has: the last key of the page before, and the store's token. The tokens of released
+    /// programs have only the key.
+    pub(crate) fn place(&self) -> Option<(String, Option<String>)> {
+        let text = |digits: &str| String::from_utf8(hex::decode(digits).ok()?).ok();
+        let token = self.token.as_deref().filter(|token| !token.is_empty())?;
+        match token.split_once(IN_TOKEN) {
+            Some((key, token)) => Some((text(key)?, Some(text(token)?))),
+            None => Some((text(token)?, None)),
+        }
+    }
 }
 
 /// Parses a request to a host, which may be signed. Returns the name of a bucket and what is asked about it,
@@ -77,7 +109,7 @@ pub(crate) fn read(
         return Ok(None);
     }
     if !is_bucket(bucket) {
-        return Err(Refusal::NO_BUCKET);
+        return Err(Refusal::NOT_SERVED);
     }
     let query = Query::of(uri)?;
     let call = match key {
@@ -105,7 +137,7 @@ fn bucket_of_host(host: Option<&str>, is_bucket: &impl Fn(&str) -> bool) -> Resu
     }
     match without_port(&host).strip_suffix(".localhost") {
         Some(bucket) if is_bucket(bucket) => Ok(Some(bucket.to_owned())),
-        Some(_) => Err(Refusal::NO_BUCKET),
+        Some(_) => Err(Refusal::NOT_SERVED),
         None => Err(Refusal::OTHER_HOST),
     }
 }
@@ -155,13 +187,10 @@ impl Query {
     /// Other data about an object is refused: a client that asks for its permissions must not get its bytes.
     fn object(&self, key: &str, is_signed: bool) -> Result<ObjectCall, Refusal> {
         const SIGNATURE: [&str; 3] = ["awsaccesskeyid", "signature", "expires"];
-        let is_known = |(name, value): &(String, String)| {
+        let is_known = |(name, _): &(String, String)| {
             let name = name.to_ascii_lowercase();
             let is_harmless = name == "x-id" || name.starts_with("x-amz-") || name.starts_with("response-");
-            is_harmless
-                || SIGNATURE.contains(&name.as_str())
-                || (name == "versionid" && value == "null")
-                || name == "partnumber"
+            is_harmless || SIGNATURE.contains(&name.as_str()) || name == "versionid" || name == "partnumber"
         };
         if !self.0.iter().all(is_known) {
             return Err(Refusal::NOT_IMPLEMENTED);
@@ -182,7 +211,12 @@ impl Query {
         let headers = headers.into_iter().take(if is_signed { usize::MAX } else { 1 });
         let shown = headers.filter_map(|(asked, header)| Some((header, self.get(asked)?.to_owned())));
         let (key, shown) = (key.to_owned(), shown.collect());
-        Ok(ObjectCall { key, is_head: false, is_first_part: part.is_some(), shown })
+        let version = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case("versionid"));
+        if version.is_some_and(|(_, version)| version.is_empty()) {
+            return Err(Refusal::BAD_ARGUMENT);
+        }
+        let version = version.map(|(_, version)| version.clone());
+        Ok(ObjectCall { key, is_head: false, is_first_part: part.is_some(), version, shown })
     }
 
     fn list(&self) -> Result<List, Refusal> {
@@ -203,11 +237,6 @@ impl Query {
         if !self.0.iter().all(|(name, _)| is_known(name)) {
             return Err(Refusal::NOT_IMPLEMENTED);
         }
-        let is_by_folder = match self.get("delimiter").unwrap_or_default() {
-            "" => false,
-            "/" => true,
-            _ => return Err(Refusal::OTHER_DELIMITER),
-        };
         let keys_max = match self.given("max-keys") {
             Some(text) => text.parse().map_err(|_| Refusal::BAD_ARGUMENT)?,
             None => KEYS_MAX,
@@ -230,30 +259,24 @@ impl Query {
             return Err(Refusal::BAD_ARGUMENT);
         }
         let token = self.get("continuation-token").filter(|_| !is_first_version);
-        let after = match self.given("continuation-token") {
-            Some(token) => key_of_token(token).ok_or(Refusal::BAD_ARGUMENT)?,
-            None => self.get(own).unwrap_or_default().to_owned(),
-        };
-        Ok(List {
+        let list = List {
             prefix: self.get("prefix").unwrap_or_default().to_owned(),
-            is_by_folder,
+            delimiter: self.get("delimiter").unwrap_or_default().to_owned(),
             keys_max: keys_max.min(KEYS_MAX),
-            after,
+            after: self.get(own).unwrap_or_default().to_owned(),
             token: token.map(str::to_owned),
             encodes_keys: encoding.is_some(),
             is_first_version,
-        })
+        };
+        let is_valid = list.place().is_some() || self.given("continuation-token").is_none();
+        if is_valid { Ok(list) } else { Err(Refusal::BAD_ARGUMENT) }
     }
 }
 
-/// Returns the token for the page after a key. It consists of hexadecimal digits, because some engines encode
-/// it twice.
-pub(crate) fn token_of(key: &str) -> String {
-    hex::encode(key)
-}
-
-fn key_of_token(token: &str) -> Option<String> {
-    String::from_utf8(hex::decode(token).ok()?).ok()
+/// Returns the token for the page after a key, with the store's own. It consists of letters and digits, because
+/// some engines encode it twice.
+pub(crate) fn token_of(key: &str, of_store: &str) -> String {
+    format!("{}{IN_TOKEN}{}", hex::encode(key), hex::encode(of_store))
 }
 
 /// Parses the range in a header: `bytes=a-b`, `a-` or `-n`. Anything else, such as several ranges, is
@@ -304,7 +327,7 @@ mod tests {
         assert_eq!(call(&Method::GET, "/a/b", "data.localhost:9000"), Ok(Some(object("a/b"))));
         assert_eq!(call(&Method::HEAD, "/data", "LocalHost"), Ok(Some(of_data(Call::Head))));
         assert_eq!(get("/data/?location"), Ok(Some(of_data(Call::Location))));
-        assert_eq!(get("/other/a"), Err(Refusal::NO_BUCKET));
+        assert_eq!(get("/other/a"), Err(Refusal::NOT_SERVED));
     }
 
     #[test]
@@ -330,15 +353,20 @@ mod tests {
             Err(refusal) => Err(refusal),
             other => panic!("{other:?}"),
         };
-        let token = token_of("a/é");
+        let token = token_of("a/é", "1+/=");
         let page =
             list(&format!("list-type=2&prefix=a%2F&continuation-token={token}&start-after=x")).unwrap();
-        assert_eq!((page.prefix.as_str(), page.after.as_str(), page.keys_max), ("a/", "a/é", 1000));
+        let PageQuery { prefix, after, token, lines_max, .. } = page.query();
+        assert_eq!(
+            (prefix.as_str(), after.as_str(), token.as_deref(), lines_max),
+            ("a/", "a/é", Some("1+/="), 1000)
+        );
+        let released = list("list-type=2&continuation-token=61").unwrap().query();
+        assert_eq!((released.after.as_str(), released.token), ("a", None));
         let first = list("marker=b&delimiter=%2F&max-keys=5000&encoding-type=url").unwrap();
-        assert!(first.is_first_version && first.is_by_folder && first.encodes_keys);
+        assert!(first.is_first_version && first.delimiter == "/" && first.encodes_keys);
         assert_eq!((first.after.as_str(), first.keys_max), ("b", 1000));
         assert_eq!(list("list-type=2&continuation-token=zz"), Err(Refusal::BAD_ARGUMENT));
-        assert_eq!(list("delimiter=x"), Err(Refusal::OTHER_DELIMITER));
     }
 
     #[test]

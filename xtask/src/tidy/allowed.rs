@@ -477,22 +477,22 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/object-cache/src/cache.rs",
         kinds: &[Locks, Spawns],
-        reason: "which objects are here, buffers that are free, and a thread that counts those from before",
+        reason: "which objects are here, a thread that counts those from before, and the shortening of the journal",
     },
     Allowed {
-        file: "crates/buckets/src/plain_keys.rs",
+        file: "crates/buckets/src/verbatim.rs",
         kinds: &[Locks],
         reason: "whether a bucket's odd keys were reported, which all requests share",
     },
     Allowed {
-        file: "crates/object-cache/src/versions.rs",
+        file: "crates/object-cache/src/version.rs",
         kinds: &[Locks],
-        reason: "when a version was written down, which its copies share",
+        reason: "the open file of a version, which its readers share",
     },
     Allowed {
         file: "crates/s3-endpoint/src/endpoint.rs",
-        kinds: &[Locks, Spawns],
-        reason: "the number of the next request; a list that readers use is read again until they stop",
+        kinds: &[Locks],
+        reason: "the number of the next request",
     },
     Allowed {
         file: "crates/object-cache/src/entry.rs",
@@ -505,9 +505,9 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "reads and writes of the disk, beside the tasks that wait for them; how long one reader waits for another",
     },
     Allowed {
-        file: "crates/object-cache/src/store/prefetch.rs",
+        file: "crates/object-cache/src/store/asking.rs",
         kinds: &[Clocks],
-        reason: "how long a reader waits for the bytes of a new version, and for one version to follow another like it",
+        reason: "how long a reader waits for the bytes of a new version",
     },
     Allowed {
         file: "crates/object-cache/src/store.rs",
@@ -518,6 +518,37 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/http-server/src/server.rs",
         kinds: &[Spawns, Clocks, Locks],
         reason: "a task for each connection, a pause when the process has no handle for one, and a certificate that can be replaced",
+    },
+    Allowed { file: "crates/object-cache/src/buffers.rs", kinds: &[Locks], reason: "buffers that are free" },
+    Allowed {
+        file: "crates/object-cache/src/source.rs",
+        kinds: &[Clocks],
+        reason: "how long bytes are waited for during an outage",
+    },
+    Allowed {
+        file: "crates/object-cache/src/store/choosing.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "the wait until a new version may be shown, and reads of footers",
+    },
+    Allowed {
+        file: "crates/s3-endpoint/src/bucket.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "a list that readers use is read again until they stop",
+    },
+    Allowed {
+        file: "crates/s3-endpoint/src/lister.rs",
+        kinds: &[Locks],
+        reason: "the lines that wait for the next page of their list",
+    },
+    Allowed {
+        file: "crates/s3-endpoint/src/page_files.rs",
+        kinds: &[Locks],
+        reason: "which pages are on the disk",
+    },
+    Allowed {
+        file: "crates/http-server/src/stall.rs",
+        kinds: &[Clocks],
+        reason: "how long a client may take no bytes",
     },
     Allowed {
         file: "crates/s3-endpoint/src/keys.rs",

@@ -156,6 +156,21 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "how a bucket answered last, and how often it is asked",
     },
     Allowed {
+        file: "crates/loghold/src/server/s3/directory.rs",
+        kinds: &[Files, Spawns],
+        reason: "the files of a user's directory, which lie outside of any data directory",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/directory_walk.rs",
+        kinds: &[Files, Spawns],
+        reason: "the names in a user's directory, and one warning about them",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/lists.rs",
+        kinds: &[Locks],
+        reason: "the room for remembered lists, which a reload changes",
+    },
+    Allowed {
         file: "crates/loghold/src/server/s3/iceberg_rest.rs",
         kinds: &[Locks],
         reason: "counters of the catalog",

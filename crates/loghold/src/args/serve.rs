@@ -23,7 +23,7 @@ With DIR, the first record that is sent to a name makes a stream and its table:
 A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \
 reads it with the credentials of its environment. Engines need none:
 
-  AWS_ENDPOINT_URL=http://127.0.0.1:9000 AWS_ACCESS_KEY_ID=local AWS_SECRET_ACCESS_KEY=local
+  AWS_ENDPOINT_URL_S3=http://127.0.0.1:9000 AWS_ACCESS_KEY_ID=local AWS_SECRET_ACCESS_KEY=local
   AWS_REGION=us-east-1 AWS_ALLOW_HTTP=true
 
 They continue to read s3://NAME/..., and `loghold sql-init --attach` prints how they read tables. Everything is read-only.
@@ -110,7 +110,7 @@ pub(crate) struct ServeArguments {
     /// The address for engines; port 0 chooses a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", env = "LOGHOLD_S3", value_parser = parse_address)]
     pub(crate) s3: SocketAddr,
-    /// The endpoint of the buckets [default: that of the environment]
+    /// The endpoint of the buckets, whatever the variables say [default: that of the environment]
     #[arg(help_heading = ADVANCED)]
     #[arg(long, value_name = "URL", env = "LOGHOLD_SOURCE", value_parser = parse_endpoint)]
     pub(crate) source: Option<Url>,

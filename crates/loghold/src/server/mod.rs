@@ -47,6 +47,9 @@ use crate::stop_signal::{Signals, StopSignal, end_of};
 /// stop takes 10 s at most. What is not closed by then is left as a kill would leave it, which loses nothing.
 const CLOSE_MAX: Duration = Duration::from_millis(1500);
 
+/// An engine that takes no byte for this long is disconnected, because its answer keeps a file in the cache.
+const STALL_MAX: Duration = Duration::from_mins(1);
+
 /// Printed once engines can connect. Its fields are an interface.
 #[derive(Debug, Serialize)]
 struct Serving {
@@ -97,7 +100,7 @@ async fn serve(
     let supervisor = Arc::new(Mutex::new(supervisor));
     let engines = async {
         let Some(listener) = for_engines else { return };
-        let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone());
+        let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone().with_stall_max(STALL_MAX));
         let answer = move |request| asked.now().engines.endpoint.clone().answer(request);
         server.serve(listener, answer, end_of(daemon.running())).await;
     };

@@ -1,6 +1,7 @@
 //! Tests of a store that is read through a cache.
 
-use futures_util::TryStreamExt;
+use std::ops::Range;
+
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use object_store::{ObjectStoreExt, WriteMultipart};
@@ -71,10 +72,10 @@ async fn the_first_answer_of_the_store_is_read_and_kept() {
         cache.counters().source_bytes
     };
     let end = Some(GetRange::Suffix(70_000));
-    assert_eq!(read(end.clone(), &bytes[SIZE - 70_000..]).await, 70_000);
-    // The part of a block that was read first is not kept, so the whole block is requested.
-    assert_eq!(read(end, &bytes[SIZE - 70_000..]).await, 70_000 + (32 << 10));
-    let begun = u64::try_from((SIZE - 70_000).next_multiple_of(32 << 10) - (SIZE - 70_000)).unwrap();
+    let fetched = 70_000 + (32 << 10) - 1;
+    assert_eq!(read(end.clone(), &bytes[SIZE - 70_000..]).await, fetched, "whole blocks are asked for");
+    assert_eq!(read(end, &bytes[SIZE - 70_000..]).await, fetched);
+    let begun = (SIZE as u64 - fetched).next_multiple_of(32 << 10) - (SIZE as u64 - fetched);
     assert_eq!(read(None, &bytes).await, SIZE as u64 + begun);
 }
 
@@ -114,21 +115,23 @@ impl Served {
 }
 
 #[tokio::test]
-async fn who_begins_gets_the_new_version_and_who_runs_the_old_one() {
-    let served = Served::new(Duration::ZERO);
+async fn a_range_gets_the_old_version_only_by_its_name_or_when_the_object_is_gone() {
+    let (served, location) = (Served::new(Duration::ZERO), Path::from("a"));
     served.put(1, 500_000).await;
-    assert_eq!(served.store.head(&"a".into()).await.unwrap().size, 500_000);
+    let if_match = served.store.head(&location).await.unwrap().e_tag;
     assert_eq!(served.read(400_000..500_000).await.unwrap(), 1);
     served.put(2, 500_001).await;
     served.clock.advance(FRESH);
-    assert_eq!(served.store.head(&"a".into()).await.unwrap().size, 500_001);
-    assert_eq!(served.read(400_000..500_000).await.unwrap(), 1, "up to the end that it knows");
-    assert_eq!(served.read(0..500_000).await.unwrap(), 1, "all that it knows of");
-    assert_eq!(served.read(400_000..500_001).await.unwrap(), 2);
-    served.bucket.delete(&"a".into()).await.unwrap();
+    assert_eq!(served.read(400_000..500_000).await.unwrap(), 2);
+    let named = GetOptions { if_match, ..GetOptions::default() };
+    assert_eq!(served.store.get_opts(&location, named.clone()).await.unwrap().bytes().await.unwrap()[0], 1);
+    served.bucket.delete(&location).await.unwrap();
     served.clock.advance(FRESH);
-    assert!(matches!(served.store.head(&"a".into()).await, Err(Error::NotFound { .. })));
-    assert_eq!(served.read(400_000..500_001).await.unwrap(), 2, "as long as somebody reads it");
+    assert!(matches!(served.store.head(&location).await, Err(Error::NotFound { .. })));
+    assert_eq!(served.read(400_000..500_001).await.unwrap(), 2);
+    served.clock.advance(Duration::from_mins(10));
+    assert!(matches!(served.read(400_000..500_001).await, Err(Error::NotFound { .. })));
+    assert!(matches!(served.store.get_opts(&location, named).await, Err(Error::NotFound { .. })));
 }
 
 #[tokio::test]
@@ -137,12 +140,12 @@ async fn a_new_object_is_here_before_anybody_is_shown_it() {
     let since = std::time::SystemTime::UNIX_EPOCH + Duration::from_hours(1);
     served.clock.advance(since.elapsed().unwrap());
     served.put(1, 500_000).await;
-    let listed: Vec<_> = served.store.list(None).try_collect().await.unwrap();
-    assert_eq!(listed[0].size, 500_000);
+    assert_eq!(served.store.head(&"a".into()).await.unwrap().size, 500_000);
     served.put(2, 500_001).await;
     assert_eq!(served.read(0..500_000).await.unwrap(), 1);
     served.clock.advance(FRESH);
-    assert_eq!(served.store.head(&"a".into()).await.unwrap().size, 500_001);
+    let listed: Vec<_> = served.store.list(None).try_collect().await.unwrap();
+    assert_eq!(listed[0].size, 500_001);
     served.put(3, 500_002).await;
     assert_eq!(served.read(7..500_001).await.unwrap(), 2);
 }
@@ -154,14 +157,30 @@ async fn bytes_that_were_never_read_are_lost_for_their_reader_alone() {
     let size = served.store.head(&"a".into()).await.unwrap().size;
     assert_eq!(served.read(size - 9..size).await.unwrap(), 1);
     served.put(2, (5 << 20) + 1).await;
+    served.clock.advance(Duration::from_millis(1));
     assert!(served.read(5..size).await.is_err_and(|error| is_lost(&error)));
     let size = served.store.head(&"a".into()).await.unwrap().size;
     assert_eq!(served.read(5..size).await.unwrap(), 2);
 }
 
+#[tokio::test]
+async fn attributes_come_through_from_the_cache_too() {
+    let served = Served::new(Duration::ZERO);
+    let attributes = [
+        (object_store::Attribute::ContentType, "text/csv"),
+        (object_store::Attribute::Metadata("by".into()), "é"),
+    ];
+    let attributes = Attributes::from_iter(attributes);
+    served.bucket.put_opts(&"a".into(), "1,2".into(), attributes.clone().into()).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(served.store.get(&"a".into()).await.unwrap().attributes, attributes);
+    }
+    assert_eq!(served.cache.counters().source_bytes, 3);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_readers_of_one_range_cause_one_fetch() {
-    let served = Arc::new(Served::new(Duration::from_millis(100)));
+    let served = Arc::new(Served::new(Duration::from_millis(1_500)));
     served.put(7, 8 << 20).await;
     let readers = (0..50).map(|_| {
         let served = Arc::clone(&served);
@@ -171,6 +190,9 @@ async fn fifty_readers_of_one_range_cause_one_fetch() {
         assert_eq!(reader.await.unwrap(), 7);
     }
     assert_eq!(served.cache.counters().source_bytes, 2 << 20);
+    let readers = (0..50).map(|_| served.read((4 << 20) + 7..(4 << 20) + 9));
+    assert!(futures_util::future::join_all(readers).await.iter().all(Result::is_ok));
+    assert_eq!(served.cache.counters().source_bytes, (2 << 20) + (32 << 10), "also when the object is known");
 }
 
 #[tokio::test]

@@ -340,6 +340,12 @@ impl Snapshot {
                 "Requests that were answered from earlier answers, while a bucket did not answer";
             writer.write(&[
                 ("cache", "Bytes of objects in the cache", BYTES, &gauge(cache.held_bytes)),
+                (
+                    "cache_disk",
+                    "Bytes that the files of these objects take on the disk",
+                    BYTES,
+                    &gauge(cache.disk_bytes),
+                ),
                 ("cache_local", local, BYTES, &count(cache.local_bytes)),
                 ("cache_source", source, BYTES, &count(cache.source_bytes)),
                 ("answers_from_memory", from_memory, None, &count(self.from_memory)),

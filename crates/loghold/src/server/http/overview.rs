@@ -98,6 +98,8 @@ impl BucketReport {
 pub(super) struct CacheReport {
     /// Bytes in the cache.
     held_bytes: u64,
+    /// Bytes that the files of these objects take on the disk. This is what the limit counts.
+    disk_bytes: u64,
     /// The most bytes that the cache may have.
     held_bytes_max: u64,
     /// Bytes that engines were sent from local disks since the start.
@@ -174,6 +176,7 @@ pub(super) fn overview(api: &Api) -> Overview {
         let counters = cache.counters();
         CacheReport {
             held_bytes: counters.held_bytes,
+            disk_bytes: counters.disk_bytes,
             held_bytes_max,
             local_bytes: counters.local_bytes,
             source_bytes: counters.source_bytes,

@@ -176,7 +176,10 @@ impl StoreFirst {
             Err(_) => neighbours.near(&format!("{address}/{location}"), options).await?.0,
         };
         // Sealed chunks never change, so the requested version is the only one.
-        let reader = options.extensions.get::<Reader>().and_then(|reader| reader.if_match.clone());
+        let reader = options
+            .extensions
+            .get::<Reader>()
+            .and_then(|reader| reader.if_match.clone().or(reader.listed.clone()));
         let e_tag = options.if_match.clone().or(reader).or_else(|| answer.meta.e_tag.clone());
         let meta = ObjectMeta { location: location.clone(), e_tag, ..answer.meta.clone() };
         Some(GetResult { meta, ..answer })

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use buckets::Outage;
+use buckets::{Outage, plain_path};
 use host::Disk;
 use object_cache::{Cache, CachedStore, Copies};
 use object_store::{GetOptions, GetResult, ObjectStore};
-use s3_endpoint::Bucket;
+use s3_endpoint::{Bucket, Lister, Walked, WholeFolder};
 use sealer::{LiveStore, Objects};
 use sha2::{Digest, Sha256};
 use streams::{CatalogBucket, Output, Task, path_in};
@@ -23,7 +23,9 @@ use crate::server::peers::neighbours::{Neighbours, address_of, name_among_worker
 use crate::server::peers::workers::{StoreFirst, WorkersFirst};
 use crate::server::s3::bucket_state::BucketState;
 use crate::server::s3::dead_copies::keep_comparing;
-use crate::server::s3::source::Source;
+use crate::server::s3::directory::location_of;
+use crate::server::s3::lists::{AsCached, ListRoom, LiveLists, RemoteLists, room_for_lists};
+use crate::server::s3::source::{Kind, Source};
 use crate::server::worker::Worker;
 
 /// A directory in the cache, for the last known listings of each bucket.
@@ -41,6 +43,9 @@ pub(super) struct OpenBucket {
     store: AnyStore,
     /// The same with its listings.
     plain: Bucket,
+    lister: Arc<dyn Lister>,
+    /// `None` for a directory.
+    pub(super) list_room: Option<ListRoom>,
     /// The name under which other workers read it, and what they get.
     for_others: Option<(String, Bucket)>,
     /// The name under which the cache has its objects. `None` for a directory.
@@ -63,20 +68,32 @@ impl OpenBucket {
         (cache, cache_dir, objects): (&Cache, &Path, &Objects),
         runtime: &Handle,
     ) -> Outcome<OpenBucket> {
-        let (BucketArgument { name, url }, is_remote) = (argument, source.files.is_none());
+        let (BucketArgument { name, url }, is_remote) = (argument, matches!(source.kind, Kind::Remote(_)));
         let neighbours = worker.neighbours.as_ref().filter(|_| is_remote);
         let held = worker.held.as_ref().map(|held| Arc::new(held.below(url)) as Arc<dyn Copies>);
-        let (store, for_others) =
-            cached(url, &source, cache, source.files.clone().or(held).as_ref(), neighbours);
+        let (cached, store, for_others) = cached(url, &source, cache, held, neighbours);
         let alias = alias_of(name);
         let layer = OfSnapshots { objects: objects.clone(), url: format!("s3://{alias}") };
         let store: AnyStore = Arc::new(LayeredStore { layer, store });
-        let mut plain =
-            if lists_in_order(url) { Bucket::sorted } else { Bucket::unsorted }(Arc::clone(&store));
-        if is_remote {
-            let others = neighbours.map(|neighbours| Arc::clone(neighbours).lists(url));
-            plain = plain.knowing_on(Arc::clone(&source.outage), pages_dir(cache_dir, &source.name)?, others);
-        }
+        let (lister, plain, list_room): (Arc<dyn Lister>, _, _) = match &source.kind {
+            Kind::Directory(directory) => {
+                let lister =
+                    AsCached { lister: Walked::new(directory.clone()), cache: cached, locate: location_of };
+                (Arc::new(lister), Bucket::new(Arc::clone(&store)).located_by(location_of), None)
+            }
+            Kind::Remote(lists) => {
+                let lister = RemoteLists::new(url, lists.clone(), &source.store);
+                let others = neighbours.map(|neighbours| Arc::clone(neighbours).lists(url));
+                let room = ListRoom::new(cache, room_for_lists(chosen.arguments.cache_size));
+                let bucket = Bucket::new(Arc::clone(&store)).with_null_version(url.scheme() == "s3").remote(
+                    (Arc::clone(&source.store), Arc::clone(&source.outage)),
+                    (pages_dir(cache_dir, &source.name)?, room.clone()),
+                    others,
+                );
+                (Arc::new(AsCached { lister, cache: cached, locate: plain_path }), bucket, Some(room))
+            }
+        };
+        let plain = plain.listed_by(Arc::clone(&lister));
         let state = Arc::new(BucketState::new(name, url, source.outage));
         let watch = || {
             let watch = Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&chosen.settings));
@@ -98,6 +115,8 @@ impl OpenBucket {
             alias,
             store,
             plain,
+            lister,
+            list_room,
             for_others,
             cached_as: is_remote.then_some(source.name),
             _watching: watching,
@@ -111,13 +130,19 @@ impl OpenBucket {
             let (plan, output) = (output.known_plan()?, Arc::clone(output));
             let prefix = path_in(&Url::parse(&plan.store).ok()?, &self.argument.url)?;
             let store = (Arc::clone(&self.store), &*format!("s3://{}", self.alias));
+            let folder = if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
             let live = LiveStore::over(
                 store,
                 (prefix, plan.layout),
                 objects.clone(),
                 Arc::new(move || output.snapshot()),
             );
-            Some(Bucket::unsorted(Arc::new(live)))
+            let lists = LiveLists {
+                live: Walked::new(WholeFolder(Arc::new(live))),
+                folder,
+                others: Arc::clone(&self.lister),
+            };
+            Some(self.plain.clone().with_fresh_lists(Arc::new(lists)))
         });
         let bucket = live.unwrap_or_else(|| self.plain.clone());
         let names = [self.argument.name.clone(), self.alias.clone()];
@@ -139,30 +164,37 @@ impl Layer for OfSnapshots {
     }
 }
 
-/// Returns a store as engines read it, and as other workers do if there are any.
+/// Returns the cache before a store, the store as engines read it, and as other workers do if there are any.
 fn cached(
     url: &Url,
     source: &Source,
     cache: &Cache,
-    copies: Option<&Arc<dyn Copies>>,
+    held: Option<Arc<dyn Copies>>,
     neighbours: Option<&Arc<Neighbours>>,
-) -> (AnyStore, Option<(String, Bucket)>) {
-    let with_copies = |store: CachedStore| copies.into_iter().cloned().fold(store, CachedStore::with_copies);
-    let outage: &Arc<Outage> = &source.outage;
-    let cached = |store| -> AnyStore {
-        Arc::new(with_copies(CachedStore::new(cache, &source.name, store).with_outage(Arc::clone(outage))))
+) -> (CachedStore, AnyStore, Option<(String, Bucket)>) {
+    let (store, outage): (_, &Arc<Outage>) = (Arc::clone(&source.store), &source.outage);
+    let (store, copies): (AnyStore, _) = match &source.kind {
+        Kind::Directory(files) => (
+            Arc::new(LayeredStore { layer: files.clone(), store }),
+            Some(Arc::new(files.clone()) as Arc<dyn Copies>),
+        ),
+        Kind::Remote(_) => (store, held),
     };
-    let Some(neighbours) = neighbours else { return (cached(Arc::clone(&source.store)), None) };
+    let with_copies = |store: CachedStore| copies.iter().cloned().fold(store, CachedStore::with_copies);
+    let cached =
+        |store| with_copies(CachedStore::new(cache, &source.name, store).with_outage(Arc::clone(outage)));
+    let Some(neighbours) = neighbours else {
+        let cached = cached(store);
+        return (cached.clone(), Arc::new(cached), None);
+    };
     let name = name_among_workers(url);
     let here: AnyStore =
-        Arc::new(with_copies(CachedStore::new(cache, &name, Arc::clone(&source.store))).copies_only());
-    let for_others = (name, Bucket::sorted(Arc::clone(&here)));
+        Arc::new(with_copies(CachedStore::new(cache, &name, Arc::clone(&store))).copies_only());
+    let for_others = (name, Bucket::new(Arc::clone(&here)));
     let others = WorkersFirst { neighbours: Arc::clone(neighbours), address: address_of(url).to_owned() };
-    let store = cached(Arc::new(LayeredStore { layer: others.clone(), store: Arc::clone(&source.store) }));
-    (
-        Arc::new(LayeredStore { layer: StoreFirst { outage: Arc::clone(outage), here, others }, store }),
-        Some(for_others),
-    )
+    let cached = cached(Arc::new(LayeredStore { layer: others.clone(), store }));
+    let layer = StoreFirst { outage: Arc::clone(outage), here, others };
+    (cached.clone(), Arc::new(LayeredStore { layer, store: Arc::new(cached) }), Some(for_others))
 }
 
 /// Returns a name for a bucket that all engines take. `ClickHouse` wants 3 to 63 characters.
@@ -172,13 +204,6 @@ fn alias_of(name: &str) -> String {
 
 fn short_digest(text: &str) -> String {
     hex::encode(Sha256::digest(text)).chars().take(16).collect()
-}
-
-/// Returns whether the store lists its keys in order. Directory buckets of S3 do not. Nor do some Azure
-/// accounts, those with hierarchical namespaces, and there is no way to recognise them.
-fn lists_in_order(bucket: &Url) -> bool {
-    let is_directory = bucket.host_str().is_some_and(|name| name.ends_with("--x-s3"));
-    matches!(bucket.scheme(), "s3" | "gs") && !is_directory
 }
 
 /// Returns the directory that keeps a bucket's listings for an outage.

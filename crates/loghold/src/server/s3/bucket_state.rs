@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use buckets::{Outage, Reason};
+use buckets::{Outage, Reason, probe};
 use futures_util::TryStreamExt;
 use host::{Clock, locked};
 use object_store::ObjectStore;
@@ -64,12 +64,13 @@ impl BucketState {
 
     /// Asks the bucket for ever. Each new refusal is said on stderr too.
     pub(super) async fn watch(self: Arc<Self>, store: AnyStore, notes: Notes) {
-        let probe = async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await;
+        let (empty_list, probe) =
+            (async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await, || probe(&*store));
         let ask = async {
             let mut last = LastProblem::default();
             loop {
                 if let Some(answer) =
-                    self.outage.ask(|| Clock::system().monotonic(), PATIENCE, probe(), &probe).await
+                    self.outage.ask(|| Clock::system().monotonic(), PATIENCE, empty_list(), &probe).await
                 {
                     let reason = answer.as_ref().err().map(|error| Reason::of(error).to_string());
                     last.say(

@@ -3,7 +3,10 @@
 mod bucket;
 mod bucket_state;
 mod dead_copies;
+mod directory;
+mod directory_walk;
 mod iceberg_rest;
+mod lists;
 mod source;
 
 use std::net::SocketAddr;
@@ -27,6 +30,7 @@ use crate::server::named;
 use crate::server::s3::bucket::OpenBucket;
 use crate::server::s3::dead_copies::OwnCopies;
 pub(super) use crate::server::s3::iceberg_rest::Rest;
+use crate::server::s3::lists::room_for_lists;
 use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
 
@@ -165,7 +169,10 @@ impl Front {
         before: Option<&Engines>,
     ) -> Engines {
         if let Some((cache, _, bytes_max)) = &buckets.cache {
-            cache.set_bytes_max(*bytes_max);
+            let (for_lists, rooms) =
+                (room_for_lists(*bytes_max), buckets.open.iter().filter_map(|open| open.list_room.as_ref()));
+            cache.set_bytes_max(bytes_max - for_lists);
+            rooms.clone().for_each(|room| room.set(for_lists / rooms.clone().count() as u64));
         }
         let searched = buckets
             .open
@@ -173,7 +180,7 @@ impl Front {
             .filter(|bucket| !(buckets.has_streams && bucket.argument.name == named::BUCKET));
         self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalogued)).collect());
         let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
-        let mut endpoint = Endpoint::new(all).with_server(self.server.clone());
+        let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).refusing_own_requests();
         endpoint = self.keys.iter().cloned().fold(endpoint, Endpoint::with_keys);
         endpoint = before.iter().map(|before| &before.endpoint).fold(endpoint, Endpoint::counting_on);
         if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
@@ -205,7 +212,7 @@ impl Engines {
 
 fn open_cache(chosen: &Chosen, dir: &std::path::Path) -> Outcome<Cache> {
     let mut options = CacheOptions::default();
-    options.bytes_max = chosen.arguments.cache_size;
+    options.bytes_max = chosen.arguments.cache_size - room_for_lists(chosen.arguments.cache_size);
     options.free_bytes_min = chosen.settings.hold_options()?.limits.free_bytes_min;
     Cache::open(dir, options).map_err(|error| Failure::io("opening the cache", &error))
 }

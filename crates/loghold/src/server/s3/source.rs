@@ -1,24 +1,21 @@
 //! `Source`: the store behind a bucket that is served.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use buckets::{Access, Outage, Trust};
-use host::Disk;
+use buckets::{Access, Lists, Outage, Trust};
 use http_server::is_this_machine;
-use object_cache::{Copies, LocalCopy};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, ObjectMeta, ObjectStoreExt, RetryConfig};
-use tokio::runtime::Handle;
+use object_store::{BackoffConfig, RetryConfig};
 use url::Url;
 
 use crate::exit::{Failure, Outcome};
 use crate::secrets::without_secrets;
 use crate::server::chosen::Chosen;
 use crate::server::peers::layered_store::AnyStore;
+use crate::server::s3::directory::Directory;
 
 /// How long a request is tried. Engines give up if the first byte takes longer than 3 s to 30 s, and then ask
 /// again.
@@ -28,9 +25,6 @@ const TRIES_MAX: usize = 8;
 /// If a store sends nothing for this long in the middle of an answer, the request is repeated, or fails.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// Variables that may name the S3 endpoint. The first one that is set counts.
-const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
-
 /// A store that can be read.
 #[derive(Debug)]
 pub(super) struct Source {
@@ -38,8 +32,14 @@ pub(super) struct Source {
     pub(super) name: String,
     pub(super) store: AnyStore,
     pub(super) outage: Arc<Outage>,
-    /// For a directory: its files, which are read in place.
-    pub(super) files: Option<Arc<dyn Copies>>,
+    pub(super) kind: Kind,
+}
+
+#[derive(Debug)]
+pub(super) enum Kind {
+    /// A bucket on another machine, with its lists.
+    Remote(Lists),
+    Directory(Directory),
 }
 
 pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome<Source> {
@@ -48,10 +48,12 @@ pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome
     if url.scheme() == "file" {
         return open_directory(url);
     }
-    if url.scheme() == "s3" && s3_endpoint(endpoint).is_some_and(|source| leads_to(&source, own)) {
+    let settings = buckets::Settings::from_environment();
+    let source = endpoint.cloned().or_else(|| Url::parse(settings.s3_endpoint()?).ok());
+    if url.scheme() == "s3" && source.is_some_and(|source| leads_to(&source, own)) {
         let message = format!("the buckets would be read from http://{own}, which is this endpoint itself");
         return Err(Failure::usage(message).hint(
-            "AWS_ENDPOINT_URL is for engines; say with --source where the buckets are, such as https://s3.eu-west-1.amazonaws.com",
+            "the endpoint in the environment is for engines; say with --source where the buckets are, such as https://s3.eu-west-1.amazonaws.com",
         ));
     }
     let trust = || Trust::read(&chosen.settings.source_options().ca_files).map_err(Failure::usage);
@@ -78,17 +80,18 @@ pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome
     };
     let bucket = url.host_str().unwrap_or_default();
     let open = |access| {
-        let store = buckets::Settings::from_environment().open(url.scheme(), bucket, access);
+        let store = settings.open_with_lists(url.scheme(), bucket, access);
         store.map_err(|error| Failure::usage(error.to_string()))
     };
-    let store = open(access)?;
-    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(impatient)?));
+    let (store, lists) = open(access)?;
+    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(impatient)?.0));
     let prefix = object_store::path::Path::from_url_path(url.path())
         .map_err(|error| Failure::usage(format!("{}: {error}", without_secrets(url.as_str()))))?;
     let name = format!("{} at {}", without_secrets(url.as_str()), endpoint.map_or("", Url::as_str));
+    let kind = Kind::Remote(lists.below(&prefix));
     let store: AnyStore =
         if prefix.as_ref().is_empty() { store } else { Arc::new(PrefixStore::new(store, prefix)) };
-    Ok(Source { name, store, outage, files: None })
+    Ok(Source { name, store, outage, kind })
 }
 
 fn open_directory(url: &Url) -> Outcome<Source> {
@@ -100,37 +103,13 @@ fn open_directory(url: &Url) -> Outcome<Source> {
         return Err(wrong(&"there is no such directory"));
     }
     let store = LocalFileSystem::new_with_prefix(&path).map_err(|error| wrong(&error))?;
-    let disk = Disk::open(&path).map_err(|error| wrong(&error))?;
-    let store: AnyStore = Arc::new(store);
-    let files = Arc::new(Directory { disk, store: Arc::clone(&store) });
-    let outage = Arc::new(Outage::impossible());
-    Ok(Source { name: url.to_string(), store, outage, files: Some(files) })
-}
-
-fn s3_endpoint(given: Option<&Url>) -> Option<Url> {
-    let set = || ENDPOINT_VARIABLES.iter().find_map(|name| Url::parse(&std::env::var(name).ok()?).ok());
-    given.cloned().or_else(set)
+    let kind = Kind::Directory(Directory::open(&path).map_err(|error| wrong(&error))?);
+    Ok(Source { name: url.to_string(), store: Arc::new(store), outage: Arc::new(Outage::impossible()), kind })
 }
 
 fn leads_to(source: &Url, own: SocketAddr) -> bool {
     let is_here = source.host_str().is_some_and(|name| is_this_machine(name) || name.ends_with(".localhost"));
     is_here && source.port_or_known_default() == Some(own.port())
-}
-
-/// The files of a directory. An open file keeps its contents when another one replaces it.
-#[derive(Debug)]
-struct Directory {
-    disk: Disk,
-    store: AnyStore,
-}
-
-impl Copies for Directory {
-    fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
-        let file = self.disk.open_file(Path::new(meta.location.as_ref())).ok()?;
-        // Asked after the file was opened: if the version still matches now, the open file has that version.
-        let now = Handle::current().block_on(self.store.head(&meta.location)).ok()?;
-        (now.e_tag == meta.e_tag).then(|| LocalCopy::new(file, ()))
-    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@
  * @typedef {{ code: string, what: string, advice: string, stream?: string }} Trouble
  * @typedef {{ is_well: boolean, troubles: Trouble[], chunks: Record<string, number>,
  *   data_dirs: DataDir[], datasets: Dataset[], missing: Chunk[], missing_chunks: number, sources: Source[] }} Status
- * @typedef {{ held_bytes: number, held_bytes_max: number, local_bytes: number, source_bytes: number }} Cache
+ * @typedef {{ disk_bytes: number, held_bytes_max: number, local_bytes: number, source_bytes: number }} Cache
  * @typedef {{ name: string, owner: string, ends_in_ms: number, chunks: number, held_back_bytes: number }} Lease
  * @typedef {{ name: string, position: number | null, lag: number, lag_ms: number | null }} Consumer
  * @typedef {{ path: string | null, first: number | null, last: number | null, consumers: Consumer[] }} Log

@@ -19,7 +19,7 @@ export function drawBuckets(now) {
   ]);
   showTable("#cache", ["Bucket", "Answered", "Refused", "Failed"], rows);
   if (now.cache) {
-    const { local_bytes: local, source_bytes: source, held_bytes: held, held_bytes_max: most } = now.cache;
+    const { local_bytes: local, source_bytes: source, disk_bytes: held, held_bytes_max: most } = now.cache;
     const share = local + source ? ` (${Math.round((100 * local) / (local + source))} %)` : "";
     write("#cache p", `Engines were given ${bytes(local)} from here${share}, and ${bytes(source)} came from buckets.`);
     const meter = element("meter", { "aria-label": "Kept bytes", max: most, value: held });

@@ -1,0 +1,122 @@
+//! `Stored`: the headers that were stored with an object.
+
+use std::sync::Arc;
+
+use object_store::{Attribute, Attributes, GetResult};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+
+const METADATA: &str = "x-amz-meta-";
+
+/// How the names of a user's own headers begin in S3, Google Cloud Storage and Azure.
+const METADATA_OF_ALL: [&str; 3] = [METADATA, "x-goog-meta-", "x-ms-meta-"];
+
+/// The headers for which `object_store` has an attribute.
+const ATTRIBUTES: [(&str, Attribute); 6] = [
+    ("cache-control", Attribute::CacheControl),
+    ("content-disposition", Attribute::ContentDisposition),
+    ("content-encoding", Attribute::ContentEncoding),
+    ("content-language", Attribute::ContentLanguage),
+    ("content-type", Attribute::ContentType),
+    ("x-amz-storage-class", Attribute::StorageClass),
+];
+
+/// Other headers that describe the object, and not one answer.
+const OTHERS: [&str; 7] = [
+    "expires",
+    "x-amz-expiration",
+    "x-amz-missing-meta",
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-tagging-count",
+    "x-amz-website-redirect-location",
+];
+
+/// The headers of an object under the names that S3 uses, with their bytes unchanged. Cloning is cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Stored(Arc<[(HeaderName, HeaderValue)]>);
+
+impl Stored {
+    /// Returns the stored headers of an answer, and removes those from it that are not ASCII.
+    pub(crate) fn take(headers: &mut HeaderMap) -> Stored {
+        let (mut stored, mut odd) = (Vec::new(), Vec::new());
+        for (name, value) in &*headers {
+            let Some(own) = name_in_s3(name) else { continue };
+            // A copy, because the value shares the buffer of its connection.
+            stored.extend(HeaderValue::from_bytes(value.as_bytes()).map(|value| (own, value)));
+            odd.extend(value.to_str().is_err().then(|| name.clone()));
+        }
+        for name in odd {
+            headers.remove(name);
+        }
+        Stored(stored.into())
+    }
+
+    /// Returns the headers that came with an object, from any kind of store.
+    pub fn of(found: &GetResult) -> Stored {
+        found.extensions.get::<Stored>().cloned().unwrap_or_else(|| {
+            let named = found.attributes.iter().filter_map(|(attribute, value)| {
+                let name = match attribute {
+                    Attribute::Metadata(name) => format!("{METADATA}{name}"),
+                    _ => ATTRIBUTES.iter().find(|(_, known)| known == attribute)?.0.to_owned(),
+                };
+                Some((name, value.as_bytes().to_vec()))
+            });
+            named.collect()
+        })
+    }
+
+    /// Returns the headers that `object_store` has attributes for, if they are UTF-8.
+    pub fn attributes(&self) -> Attributes {
+        let attributes = self.iter().filter_map(|(name, value)| {
+            let attribute = match name.as_str().strip_prefix(METADATA) {
+                Some(name) => Attribute::Metadata(name.to_owned().into()),
+                None => ATTRIBUTES.iter().find(|(known, _)| name == known)?.1.clone(),
+            };
+            Some((attribute, str::from_utf8(value.as_bytes()).ok()?.to_owned()))
+        });
+        attributes.collect()
+    }
+
+    /// Returns each header.
+    pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {
+        self.0.iter()
+    }
+}
+
+/// Pairs that are not valid headers are left out.
+impl FromIterator<(String, Vec<u8>)> for Stored {
+    fn from_iter<I: IntoIterator<Item = (String, Vec<u8>)>>(pairs: I) -> Stored {
+        let header = |(name, value): (String, Vec<u8>)| name.try_into().ok().zip(value.try_into().ok());
+        Stored(pairs.into_iter().filter_map(header).collect())
+    }
+}
+
+fn name_in_s3(name: &HeaderName) -> Option<HeaderName> {
+    if let Some(own) = METADATA_OF_ALL.iter().find_map(|prefix| name.as_str().strip_prefix(prefix)) {
+        return format!("{METADATA}{own}").try_into().ok();
+    }
+    let is_stored = OTHERS.contains(&name.as_str()) || ATTRIBUTES.iter().any(|(known, _)| name == known);
+    is_stored.then(|| name.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_keep_their_bytes_and_the_library_gets_only_those_that_it_takes() {
+        let sent: [(&str, &[u8]); 4] = [
+            ("content-type", b"text/csv"),
+            ("x-goog-meta-city", b"K\xf6ln"),
+            ("content-disposition", "filename=\"Übersicht.csv\"".as_bytes()),
+            ("x-amz-request-id", b"7"),
+        ];
+        let header = |(name, value)| (HeaderName::from_static(name), HeaderValue::from_bytes(value).unwrap());
+        let mut headers: HeaderMap = sent.into_iter().map(header).collect();
+        let stored = Stored::take(&mut headers);
+        let expected = [sent[0], ("x-amz-meta-city", b"K\xf6ln"), sent[2]].map(header);
+        assert!(stored.iter().eq(&expected), "{stored:?}");
+        assert_eq!(headers, [sent[0], sent[3]].into_iter().map(header).collect());
+        assert_eq!(stored.attributes().len(), 2, "one value is not UTF-8");
+    }
+}

@@ -1,0 +1,76 @@
+//! `Buffers`: memory for the bytes that are read, which is used again and again.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use host::locked;
+
+/// How many free buffers are kept.
+const FREE_MAX: usize = 64;
+
+/// The pool. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Buffers {
+    free: Arc<Mutex<Vec<Vec<u8>>>>,
+}
+
+/// A buffer that returns to the pool when its last part was sent.
+struct Lent {
+    buffer: Vec<u8>,
+    len: usize,
+    home: Buffers,
+}
+
+impl Buffers {
+    /// Returns the bytes that `fill` writes into a buffer of this length. The buffer contains old data, so
+    /// `fill` must write all of it, or fail.
+    pub(crate) fn filled<E>(
+        &self,
+        len: usize,
+        fill: impl FnOnce(&mut [u8]) -> Result<(), E>,
+    ) -> Result<Bytes, E> {
+        let mut buffer = locked(&self.free).pop().unwrap_or_default();
+        if buffer.len() < len {
+            buffer.resize(len, 0);
+        }
+        fill(buffer.get_mut(..len).unwrap_or_default())?;
+        Ok(Bytes::from_owner(Lent { buffer, len, home: self.clone() }))
+    }
+}
+
+impl AsRef<[u8]> for Lent {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.get(..self.len).unwrap_or_default()
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        let mut free = locked(&self.home.free);
+        if free.len() < FREE_MAX {
+            free.push(std::mem::take(&mut self.buffer));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_comes_back_when_its_last_part_is_gone() {
+        let buffers = Buffers::default();
+        let fill = |byte: u8| {
+            let filled = buffers.filled(4, |room| {
+                room.fill(byte);
+                Ok::<(), ()>(())
+            });
+            filled.unwrap()
+        };
+        let part = fill(7).slice(1..3);
+        assert_eq!(fill(8), vec![8; 4]);
+        assert_eq!((part.as_ref(), locked(&buffers.free).len()), ([7, 7].as_slice(), 1));
+        drop(part);
+        assert_eq!(locked(&buffers.free).len(), 2);
+    }
+}

@@ -1,0 +1,140 @@
+//! `Known`: the objects of a store that are remembered, and the files that are open for them. Both have a bound.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::path::Path;
+
+use crate::entry::Holder;
+use crate::history::{History, QUIET};
+use crate::version::Content;
+
+/// The highest number of objects. Beyond it, a tenth is forgotten: first those that were only listed, and then
+/// those that were asked for the longest ago.
+const OBJECTS_MAX: usize = 200_000;
+
+/// An object that was only listed is remembered while there are fewer objects than this.
+const LISTED_MAX: usize = 50_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Object {
+    pub(crate) history: History,
+    /// When a request last asked for it. Zero if it was only listed.
+    pub(crate) wanted: Duration,
+    /// What the journal says: the time at which the store had it, and a hash of its state.
+    pub(crate) noted: Option<(Duration, u64)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    objects: HashMap<Path, Object>,
+    /// The versions that have opened a file. The cache may have closed some since.
+    open: Vec<Arc<Content>>,
+    /// Whether a task is waiting to close those that are not read any more.
+    is_watched: bool,
+}
+
+impl Known {
+    pub(crate) fn get(&mut self, location: &Path) -> Option<&mut Object> {
+        self.objects.get_mut(location)
+    }
+
+    /// Returns an object that a request asks for.
+    pub(crate) fn wanted(&mut self, location: &Path, now: Duration) -> &mut Object {
+        if self.objects.len() >= OBJECTS_MAX {
+            self.forget_oldest(OBJECTS_MAX / 10);
+        }
+        let object = self.objects.entry(location.clone()).or_default();
+        object.wanted = now;
+        object
+    }
+
+    /// Returns an object of a list, unless it is new and there is no room for it.
+    pub(crate) fn listed(&mut self, location: &Path) -> Option<&mut Object> {
+        if self.objects.len() < LISTED_MAX {
+            return Some(self.objects.entry(location.clone()).or_default());
+        }
+        self.objects.get_mut(location)
+    }
+
+    pub(crate) fn forget(&mut self, location: &Path) -> Option<Object> {
+        self.objects.remove(location)
+    }
+
+    fn forget_oldest(&mut self, mut count: usize) {
+        let mut times: Vec<Duration> = self.objects.values().map(|object| object.wanted).collect();
+        let limit = *times.select_nth_unstable(count - 1).1;
+        for is_older in [true, false] {
+            self.objects.retain(|_, object| {
+                let goes = count > 0 && if is_older { object.wanted < limit } else { object.wanted == limit };
+                count -= usize::from(goes);
+                !goes
+            });
+        }
+    }
+
+    /// Counts one more open file. If there are more than `max`, the half that was read the longest ago is
+    /// closed. Returns true if the caller has to see to it that [`Known::close_unread`] is called until it
+    /// returns false.
+    pub(crate) fn note_open(&mut self, content: &Arc<Content>, max: usize) -> bool {
+        self.open.push(Arc::clone(content));
+        if self.open.len() > max {
+            self.open.sort_by_cached_key(|content| content.used());
+            self.open.drain(..self.open.len() / 2).for_each(|content| content.close());
+        }
+        !std::mem::replace(&mut self.is_watched, true)
+    }
+
+    /// Closes files that nobody has read for a while, because their owner may want to remove them. Returns
+    /// true if others are left.
+    pub(crate) fn close_unread(&mut self, now: Duration) -> bool {
+        let unread = self.open.extract_if(.., |content| now.saturating_sub(content.used()) >= QUIET);
+        unread.for_each(|content| content.close());
+        self.is_watched = !self.open.is_empty();
+        self.is_watched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copy::VersionCopy;
+
+    fn at(seconds: usize) -> Duration {
+        Duration::from_secs(1_000 + seconds as u64)
+    }
+
+    #[test]
+    fn listed_objects_are_forgotten_first_and_then_the_oldest() {
+        let mut known = Known::default();
+        let name = |kind: &str, number: usize| Path::from(format!("{kind}{number}"));
+        known.wanted(&name("read", 0), at(0));
+        let listed = (0..OBJECTS_MAX).filter(|number| known.listed(&name("listed", *number)).is_some());
+        assert_eq!(listed.count(), LISTED_MAX - 1);
+        for number in 1..OBJECTS_MAX * 9 / 10 {
+            known.wanted(&name("read", number), at(number));
+        }
+        assert!(known.get(&name("read", 0)).is_some());
+        for number in OBJECTS_MAX * 9 / 10..=OBJECTS_MAX {
+            known.wanted(&name("read", number), at(number));
+        }
+        let left = (0..=OBJECTS_MAX).filter(|number| known.get(&name("read", *number)).is_some());
+        assert!(left.eq(OBJECTS_MAX / 20 + 1..=OBJECTS_MAX), "half of the last tenth were listed ones");
+    }
+
+    #[test]
+    fn files_are_closed_when_there_are_too_many_and_when_nobody_reads_them() {
+        let mut known = Known::default();
+        let contents: Vec<Arc<Content>> = (0..10).map(|_| Arc::default()).collect();
+        for (number, content) in contents.iter().enumerate() {
+            content.note_use(at(number));
+            content.open(VersionCopy::Nowhere);
+            assert_eq!(known.note_open(content, 9), number == 0);
+        }
+        let closed = || contents.iter().take_while(|content| content.copy().is_none()).count();
+        assert_eq!(closed(), 5);
+        assert!(known.close_unread(at(17)) && closed() == 8);
+        assert!(!known.close_unread(at(19)) && closed() == 10);
+    }
+}

@@ -1,0 +1,130 @@
+//! How much room entries take, and which of them are removed first.
+
+use std::collections::HashMap;
+use std::sync::Weak;
+
+use crate::entry::{BLOCK_BYTES, Entry, HEADER_BYTES, QUERY_S, Use, table_bytes};
+use crate::verified::Verified;
+
+/// The unit in which the usual file systems give room to a file.
+pub(crate) const PAGE_BYTES: u64 = 4096;
+
+/// What a file takes besides its content: an inode, and a name in the directory.
+const NAME_BYTES: u64 = 256 + 128;
+
+/// Returns how much of the disk an entry takes at most, if it has `held` bytes of an object with this size.
+pub(crate) fn room_of(size: u64, held: u64) -> u64 {
+    let table = table_bytes(size).min(held.div_ceil(BLOCK_BYTES) * PAGE_BYTES);
+    NAME_BYTES + HEADER_BYTES + table + held.next_multiple_of(PAGE_BYTES)
+}
+
+/// Returns the usage of an object after another read. `None` if nothing has to be noted.
+pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
+    let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
+    is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
+}
+
+/// A version of an object that takes room.
+#[derive(Debug)]
+pub(crate) struct Held {
+    /// The same for all versions of an object.
+    pub(crate) object: u64,
+    pub(crate) usage: Use,
+    /// The size of the object, and how many of its bytes are here.
+    pub(crate) size: u64,
+    pub(crate) bytes: u64,
+    pub(crate) entry: Weak<Entry>,
+    pub(crate) verified: Verified,
+}
+
+impl Held {
+    pub(crate) fn room(&self) -> u64 {
+        room_of(self.size, self.bytes)
+    }
+
+    /// Returns true while an answer is being made from it. Otherwise only its version has it open.
+    fn is_being_sent(&self) -> bool {
+        self.entry.strong_count() > 1
+    }
+}
+
+/// Returns the names to remove until `bytes` are free. A version goes first if a newer one was read after it.
+/// Then follow versions that only one query has read, and then all others, each time the least recently used
+/// first. So a large scan only displaces itself and other scans. An entry stays while it is being sent,
+/// because its removal would free nothing.
+pub(crate) fn victims<'a>(entries: impl Iterator<Item = (&'a String, &'a Held)>, bytes: u64) -> Vec<String> {
+    let mut entries: Vec<_> = entries.filter(|(_, held)| !held.is_being_sent()).collect();
+    let mut newest: HashMap<u64, u64> = HashMap::new();
+    for (_, held) in &entries {
+        let last_s = newest.entry(held.object).or_default();
+        *last_s = held.usage.last_s.max(*last_s);
+    }
+    let is_current =
+        |held: &Held| newest.get(&held.object).is_none_or(|last_s| held.usage.last_s + QUERY_S > *last_s);
+    entries.sort_by_cached_key(|(name, held)| {
+        (is_current(held), held.usage.times > 1, held.usage.last_s, *name)
+    });
+    let mut freed = 0;
+    let gone = entries.into_iter().take_while(|(_, held)| {
+        let is_needed = freed < bytes;
+        freed += held.room();
+        is_needed
+    });
+    gone.map(|(name, _)| name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, Held) {
+        let held = Held {
+            object,
+            usage: Use { last_s, times },
+            size: 10,
+            bytes: 10,
+            entry: Weak::new(),
+            verified: Verified::default(),
+        };
+        (name.to_owned(), held)
+    }
+
+    /// Returns the entries that go for the room of this many tenths of an entry.
+    fn gone(entries: &[(String, Held)], tenths: u64) -> Vec<String> {
+        victims(entries.iter().map(|(name, held)| (name, held)), tenths * room_of(10, 10) / 10)
+    }
+
+    #[test]
+    fn requests_of_one_query_count_once() {
+        let first = used(Use::default(), 100).unwrap();
+        assert_eq!(first, Use { last_s: 100, times: 1 });
+        assert_eq!(used(first, 109), None);
+        assert_eq!(used(first, 110), Some(Use { last_s: 110, times: 2 }));
+        assert_eq!(used(first, 50), Some(Use { last_s: 50, times: 2 }), "the clock was set back");
+    }
+
+    #[test]
+    fn a_scan_drives_out_what_was_read_once_and_not_what_was_read_again() {
+        let entries = [
+            entry(1, "again", 1, 2),
+            entry(2, "scan", 9, 1),
+            entry(3, "older scan", 8, 1),
+            entry(4, "often", 5, 7),
+        ];
+        let gone = |bytes| gone(&entries, bytes);
+        assert_eq!(gone(0), Vec::<String>::new());
+        assert_eq!(gone(11), ["older scan", "scan"]);
+        assert_eq!(gone(25), ["older scan", "scan", "again"]);
+    }
+
+    #[test]
+    fn a_version_that_was_replaced_goes_first_however_often_it_was_read() {
+        let entries = [
+            entry(1, "old", 70, 9),
+            entry(1, "before", 91, 3),
+            entry(1, "now", 100, 1),
+            entry(2, "scan", 60, 1),
+        ];
+        assert_eq!(gone(&entries, 35), ["old", "scan", "now", "before"], "a query may read `before`");
+    }
+}

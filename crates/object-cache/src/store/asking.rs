@@ -1,0 +1,310 @@
+//! Asks the store which version an object has, and remembers its answers for an outage and a restart.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use buckets::{FromMemory, Reason};
+use futures_util::TryStreamExt;
+use host::locked;
+use object_store::path::Path;
+use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::copy::VersionCopy;
+use crate::entry::BLOCK_BYTES;
+use crate::history::{FRESH, QUIET, Want};
+use crate::journal::{Noted, State};
+use crate::reading::{WHOLE_BYTES, has, is_lost, is_refusal, read};
+use crate::store::CachedStore;
+use crate::version::{Version, is_same};
+
+/// How long a request waits for all bytes of a new version.
+const PREFETCH_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// A version may still have readers after a restart, if the store had it this long before.
+const RESTART_MAX: Duration = Duration::from_mins(1);
+
+/// How far the journal may be behind the store's last answer: at most this long, and this share of the time for
+/// which an answer counts during an outage.
+const NOTE_AFTER_MAX: Duration = Duration::from_mins(10);
+const NOTE_AFTER_SHARE: u32 = 20;
+
+/// What came with the store's answer.
+#[derive(Default)]
+pub(super) struct Told {
+    /// The response, if it has bytes.
+    pub(super) answer: Option<GetResult>,
+    /// Held until the response is being read, because other requests wait for its bytes.
+    pub(super) turn: Option<OwnedMutexGuard<()>>,
+    pub(super) from_memory: Option<FromMemory>,
+}
+
+impl CachedStore {
+    /// Sees to it that the object's history has an answer of the store that is recent enough for this request.
+    pub(super) async fn refresh(
+        &self,
+        location: &Path,
+        options: &GetOptions,
+        want: &Want<'_>,
+    ) -> Result<Told> {
+        let arrived = self.now();
+        let is_fresh =
+            || self.known().get(location).is_some_and(|object| object.history.is_fresh(want, arrived));
+        if is_fresh() {
+            return Ok(Told::default());
+        }
+        let turn = self.turn(location).await;
+        if is_fresh() {
+            return Ok(Told::default());
+        }
+        let request = self.request(location, options).await;
+        Ok(Told { turn: Some(turn), ..self.ask(location, request, options.head).await? })
+    }
+
+    /// Lets one request at a time ask the store for an object. The others wait, and find its result.
+    async fn turn(&self, location: &Path) -> OwnedMutexGuard<()> {
+        const TURNS_MAX: usize = 1_000;
+        let turn = {
+            let mut turns = locked(&self.turns);
+            if turns.len() >= TURNS_MAX {
+                turns.retain(|_, turn| turn.strong_count() > 0);
+            }
+            let known = turns.get(location).and_then(std::sync::Weak::upgrade);
+            known.unwrap_or_else(|| {
+                let turn = Arc::default();
+                turns.insert(location.clone(), Arc::downgrade(&turn));
+                turn
+            })
+        };
+        turn.lock_owned().await
+    }
+
+    /// Returns the request to the store. It asks for no bytes if they are here, for all bytes of an object that is
+    /// known to be small, and else for whole blocks, because only those are kept.
+    async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
+        let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
+        let (mut range, mut head) = (options.range.as_ref(), options.head);
+        if let Some(known) = known.filter(|_| !head) {
+            let size = known.meta.size;
+            head = match range.map_or(Ok(0..size), |range| range.as_range(size)) {
+                Ok(wanted) if !wanted.is_empty() => {
+                    has(self.copy(&known).await, self.cache.shared.buffers.clone(), wanted.start).await
+                }
+                // The object may have grown.
+                _ => true,
+            };
+            range = range.filter(|_| size > WHOLE_BYTES);
+        }
+        let down = |at: u64| at / BLOCK_BYTES * BLOCK_BYTES;
+        let range = range.filter(|_| !head).map(|range| match range {
+            GetRange::Bounded(range) => match range.end.checked_next_multiple_of(BLOCK_BYTES) {
+                Some(end) => GetRange::Bounded(down(range.start)..end),
+                None => GetRange::Offset(down(range.start)),
+            },
+            GetRange::Offset(start) => GetRange::Offset(down(*start)),
+            GetRange::Suffix(len) => GetRange::Suffix(len.saturating_add(BLOCK_BYTES - 1)),
+        });
+        GetOptions { range, head, ..GetOptions::default() }
+    }
+
+    /// Asks the store, and records its answer. `is_shown` says that the reader only learns the length now, and
+    /// will read with later requests.
+    async fn ask(&self, location: &Path, request: GetOptions, is_shown: bool) -> Result<Told> {
+        let (asked, has_range, mut has_bytes) = (self.now(), request.range.is_some(), !request.head);
+        let mut answer = self.source.ask(location, request).await;
+        // Azure does not support requests for the last bytes, and all stores refuse a range beyond the end.
+        if let Some(Err(error @ (Error::NotSupported { .. } | Error::Generic { .. }))) = &answer
+            && has_range
+            && Reason::of(error).status().is_none_or(|status| status < 500)
+        {
+            has_bytes = false;
+            answer = self.source.ask(location, GetOptions { head: true, ..GetOptions::default() }).await;
+        }
+        match answer {
+            None => self.remembered(location),
+            Some(Ok(answer)) => {
+                let (mut found, mut answer) = (Version::of(&answer), has_bytes.then_some(answer));
+                if self.is_to_prefetch(&found.meta, is_shown) {
+                    found = self.prefetched(&found.meta, answer.take()).await.unwrap_or(found);
+                }
+                let (mut known, now) = (self.known(), self.now());
+                known.wanted(location, now).history.record(found, true, asked, now);
+                Ok(Told { answer, ..Told::default() })
+            }
+            Some(Err(Error::NotFound { source, .. })) if source.to_string().contains("NoSuchBucket") => {
+                self.forget(location);
+                Err(Error::NotFound { path: location.to_string(), source })
+            }
+            Some(Err(Error::NotFound { .. })) => {
+                self.known().wanted(location, self.now()).history.record_absence(asked);
+                self.note(location, None);
+                Ok(Told::default())
+            }
+            Some(Err(error)) => {
+                if is_refusal(&error) {
+                    self.forget(location);
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Lets the last answer of the store count, for the time in which it does not answer.
+    fn remembered(&self, location: &Path) -> Result<Told> {
+        let outage = &self.source.outage;
+        let told = self.known().get(location).and_then(|object| object.history.told());
+        let age = told.map(|told| self.now().saturating_sub(told)).filter(|age| outage.remembers(*age));
+        let age = age.ok_or_else(|| outage.error())?;
+        outage.count_from_memory();
+        Ok(Told { from_memory: Some(FromMemory { age }), ..Told::default() })
+    }
+
+    /// Returns true if a version has to be fetched whole before any reader can see it, so that no query begins
+    /// with a version whose bytes can be lost. This applies to small objects that change: the version was written
+    /// a moment ago, or it replaces one that is being read.
+    fn is_to_prefetch(&self, meta: &ObjectMeta, is_shown: bool) -> bool {
+        // The store's clock may differ a little.
+        let age = self.cache.shared.clock.wall().duration_since(meta.last_modified.into());
+        let is_new = age.unwrap_or_else(|ahead| ahead.duration()) < QUIET;
+        let mut known = self.known();
+        let history = known.get(&meta.location).map(|object| &object.history);
+        let is_in_use = history.is_some_and(|history| self.now().saturating_sub(history.used()) < QUIET);
+        let same = history.and_then(|history| history.newest()).filter(|newest| is_same(&newest.meta, meta));
+        (1..=WHOLE_BYTES).contains(&meta.size)
+            && !same.is_some_and(|same| same.content.is_whole())
+            && if is_shown { is_new || is_in_use } else { is_in_use && same.is_none() }
+    }
+
+    /// Reads all of a version into the cache, for a limited time. Returns the version that was fetched, which
+    /// is a newer one if the object was just replaced.
+    async fn prefetched(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
+        let fetch = async {
+            let copy = self.find_copy(meta).await;
+            if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
+                return None;
+            }
+            let answer = match answer.filter(|answer| answer.range == (0..meta.size)) {
+                Some(answer) => answer,
+                None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
+            };
+            let (version, range) = (Arc::new(Version::of(&answer)), answer.range.clone());
+            if range.end <= WHOLE_BYTES {
+                let copy = self.copy(&version).await;
+                let bytes =
+                    read(&self.cache, &self.source, (&version, copy), range, Some(answer), false).await;
+                bytes.try_for_each(async |_| Ok(())).await.ok()?;
+            }
+            Arc::into_inner(version)
+        };
+        tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?
+    }
+
+    /// Returns an object of a list as its readers see it. `asked` is the time of the list.
+    pub(super) async fn listed(&self, meta: ObjectMeta, asked: Duration) -> ObjectMeta {
+        let location = &meta.location;
+        let is_changed = self
+            .known()
+            .get(location)
+            .is_some_and(|object| object.history.newest().is_none_or(|newest| !is_same(&newest.meta, &meta)));
+        let is_to_prefetch = is_changed && self.is_to_prefetch(&meta, false);
+        let fetched = if is_to_prefetch { Box::pin(self.prefetched(&meta, None)).await } else { None };
+        let is_settled = {
+            let (mut known, now) = (self.known(), self.now());
+            // An object that was only listed is remembered for an outage, because its bytes may be here as a copy.
+            let is_remembered = self.source.outage.memory_max().is_some();
+            let object = if is_remembered { known.listed(location) } else { known.get(location) };
+            let Some(object) = object.filter(|_| meta.e_tag.is_some()) else { return meta };
+            let is_described = fetched.is_some();
+            let found = fetched.unwrap_or_else(|| Version::new(meta.clone(), buckets::Stored::default()));
+            object.history.record(found, is_described, asked, now);
+            object.history.shown().is_some_and(|(shown, _)| is_same(&shown.meta, &meta))
+        };
+        let shown = if is_settled { None } else { Box::pin(self.choose_for_list(location)).await };
+        self.note(location, None);
+        shown.filter(|shown| !is_same(&shown.meta, &meta)).map_or(meta, |shown| shown.meta.clone())
+    }
+
+    /// Notes that a request has got these bytes of a version.
+    pub(super) fn note_answer(&self, version: &Version, want: &Want<'_>, range: &std::ops::Range<u64>) {
+        let is_all = *range == (0..version.meta.size);
+        let is_followed = matches!(want, Want::Beginning) || (matches!(want, Want::Part(_)) && !is_all);
+        if let Some(object) = self.known().get(&version.meta.location) {
+            object.wanted = self.now();
+            if is_followed {
+                object.history.note_read(version, object.wanted);
+            }
+        }
+        self.note(&version.meta.location, is_followed.then_some(FRESH));
+    }
+
+    /// Notes that the bytes of a version could not be read.
+    pub(super) fn note_failure(&self, version: &Version, error: &Error) {
+        if is_refusal(error) {
+            self.forget(&version.meta.location);
+        } else if is_lost(error)
+            && let Some(object) = self.known().get(&version.meta.location)
+        {
+            object.history.expire(self.now());
+        }
+    }
+
+    /// Forgets all versions of an object, also for the time after a restart.
+    fn forget(&self, location: &Path) {
+        let forgotten = self.known().forget(location);
+        if forgotten.is_some_and(|object| object.noted.is_some()) {
+            self.cache.note(&Noted::new(&self.name, location, State::Refused, self.cache.unix_s()));
+        }
+    }
+
+    /// Writes the state of an object that was asked for to the journal, if it has changed, or if the journal's
+    /// time is too far behind.
+    fn note(&self, location: &Path, behind_max: Option<Duration>) {
+        let Some(memory_max) = self.source.outage.memory_max() else { return };
+        let behind_max = behind_max.unwrap_or(NOTE_AFTER_MAX).min(memory_max / NOTE_AFTER_SHARE);
+        let mut known = self.known();
+        let Some(object) = known.get(location).filter(|object| !object.wanted.is_zero()) else { return };
+        let Some(told) = object.history.told() else { return };
+        let (version, at) = object.history.shown().map_or((None, told), |(version, at)| (Some(version), at));
+        let state = state_of(version.map(AsRef::as_ref));
+        if object.noted.is_some_and(|noted| noted.1 == state && at.saturating_sub(noted.0) <= behind_max) {
+            return;
+        }
+        object.noted = Some((at, state));
+        let unix_s = self.cache.unix_s().saturating_sub(self.now().saturating_sub(at).as_secs());
+        let state = version.map_or(State::Absent, |version| State::Version(version));
+        // The lock is still held, so that the lines of an object are in their order.
+        self.cache.note(&Noted::new(&self.name, location, state, unix_s));
+    }
+
+    /// Reads what the journal says about the objects of this store.
+    pub(super) fn recall(&self) {
+        let (mut known, now, now_s) = (self.known(), self.now(), self.cache.unix_s());
+        for noted in self.cache.noted(&self.name) {
+            let Some(location) = noted.location() else { continue };
+            if noted.is_refusal() {
+                known.forget(&location);
+                continue;
+            }
+            let ago = Duration::from_secs(now_s.abs_diff(noted.read_unix));
+            let (confirmed, version) = (now.saturating_sub(ago), noted.version(location.clone()));
+            let object = known.wanted(&location, confirmed);
+            object.noted = Some((confirmed, state_of(version.as_ref())));
+            object.history.recall(
+                version,
+                confirmed,
+                if ago < RESTART_MAX { now } else { Duration::ZERO },
+                now,
+            );
+        }
+    }
+}
+
+/// Returns a hash of what the journal says about a version, or about the absence of one.
+fn state_of(version: Option<&Version>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    version
+        .map(|version| (&version.meta.e_tag, version.meta.last_modified.timestamp(), &version.stored))
+        .hash(&mut hasher);
+    hasher.finish()
+}

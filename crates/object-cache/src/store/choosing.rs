@@ -1,0 +1,128 @@
+//! Carries out the rules of [`History`](crate::history::History): reads the footers that they compare, and waits
+//! when they say so.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::path::Path;
+use object_store::{Error, Result};
+use tokio::task::spawn_blocking;
+
+use crate::history::{Choice, Want};
+use crate::part_bounds::PartBounds;
+use crate::reading::{is_lost, last_bytes, read, replaced};
+use crate::store::CachedStore;
+use crate::store::asking::Told;
+use crate::version::{Version, is_same};
+
+impl CachedStore {
+    /// Returns the version for a request. The store's response stays in `told` only if it has that version.
+    pub(super) async fn choose(
+        &self,
+        location: &Path,
+        want: &Want<'_>,
+        told: &mut Told,
+    ) -> Result<Arc<Version>> {
+        let mut now = self.now();
+        loop {
+            let step = self.known().get(location).map(|object| {
+                let history = &mut object.history;
+                let older = history.compared(want, now);
+                if older.is_empty() {
+                    Ok(history.choose(want, now))
+                } else {
+                    Err((older, history.newest().cloned()))
+                }
+            });
+            let choice = match step {
+                Some(Err((older, newest))) => {
+                    Box::pin(self.read_footers(&older, newest.as_ref())).await?;
+                    now = now.max(self.now());
+                    let mut known = self.known();
+                    let history = known.get(location).map(|object| &mut object.history);
+                    let address =
+                        |version: Option<&Arc<Version>>| version.map(|version| Arc::as_ptr(&version.content));
+                    match history {
+                        // Another version has come in the meantime.
+                        Some(history) if address(history.newest()) != address(newest.as_ref()) => continue,
+                        history => history.map(|history| history.choose(want, now)),
+                    }
+                }
+                step => step.and_then(Result::ok),
+            };
+            match choice {
+                Some(Choice::Version(version)) => {
+                    told.answer.take_if(|answer| {
+                        !is_same(&answer.meta, &version.meta) && answer.meta != version.meta
+                    });
+                    return Ok(version);
+                }
+                Some(Choice::Wait(time)) => {
+                    (told.answer, told.turn) = (None, None);
+                    tokio::time::sleep(time).await;
+                    now = self.now().max(now + time);
+                }
+                Some(Choice::Absent) => {
+                    return Err(Error::NotFound {
+                        path: location.to_string(),
+                        source: "there is no such object".into(),
+                    });
+                }
+                // Without a history, another request has just been refused.
+                Some(Choice::Unclear) | None => return Err(replaced(location)),
+            }
+        }
+    }
+
+    /// Returns the version that a list shows of an object that has changed. A query may begin with it.
+    pub(super) async fn choose_for_list(&self, location: &Path) -> Option<Arc<Version>> {
+        let version = self.choose(location, &Want::Beginning, &mut Told::default()).await.ok()?;
+        let mut known = self.known();
+        let history = &mut known.get(location)?.history;
+        if history.newest().is_some_and(|newest| !Arc::ptr_eq(newest, &version)) {
+            history.note_read(&version, self.now());
+        }
+        Some(version)
+    }
+
+    /// Reads the footers of older versions, as far as they are here. If one of them is Parquet, that of the
+    /// newest version is needed too, and is fetched.
+    async fn read_footers(&self, older: &[Arc<Version>], newest: Option<&Arc<Version>>) -> Result<()> {
+        for version in older {
+            version.content.examine();
+            if version.content.bounds.get().is_some() {
+                continue;
+            }
+            let copy = match version.content.copy() {
+                Some(copy) => copy,
+                None => self.find_copy(&version.meta).await,
+            };
+            let (buffers, size) = (&self.cache.shared.buffers, version.meta.size);
+            let last = |len| {
+                let (copy, buffers) = (copy.clone(), buffers.clone());
+                spawn_blocking(move || last_bytes(&copy, &buffers, size, len))
+            };
+            // Another request may have been faster, with the same result.
+            let _known = version.content.bounds.set(PartBounds::read(size, last).await?);
+        }
+        let is_needed = older.iter().any(|version| version.parquet().is_some());
+        if let Some(newest) = newest.filter(|newest| is_needed && newest.content.bounds.get().is_none()) {
+            let bounds = PartBounds::read(newest.meta.size, |len| self.fetch_last(newest, len)).await?;
+            let _known = newest.content.bounds.set(bounds);
+        }
+        Ok(())
+    }
+
+    /// Returns the last bytes of a version. `None` if it has been replaced already.
+    async fn fetch_last(&self, version: &Arc<Version>, len: u64) -> Result<Option<Bytes>> {
+        let (size, copy) = (version.meta.size, self.copy(version).await);
+        let pieces = read(&self.cache, &self.source, (version, copy), size - len..size, None, false).await;
+        match pieces.try_collect::<Vec<Bytes>>().await.inspect_err(|error| self.note_failure(version, error))
+        {
+            Ok(pieces) => Ok(Some(pieces.concat().into())),
+            Err(error) if is_lost(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}

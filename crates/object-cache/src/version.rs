@@ -1,0 +1,108 @@
+//! `Version`: one version of one object, and where its bytes are kept.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use buckets::Stored;
+use host::locked;
+use object_store::{GetResult, ObjectMeta};
+
+use crate::copy::VersionCopy;
+use crate::entry::Holder;
+use crate::part_bounds::PartBounds;
+
+/// What the store has said about a version. The same bytes may be written again with another time and other
+/// headers.
+#[derive(Debug)]
+pub(crate) struct Version {
+    pub(crate) meta: ObjectMeta,
+    pub(crate) stored: Stored,
+    pub(crate) content: Arc<Content>,
+}
+
+/// What is known about the bytes of a version.
+#[derive(Debug, Default)]
+pub(crate) struct Content {
+    /// The open file with the bytes, if there is one, and when they were last asked for.
+    open: Mutex<(Option<VersionCopy>, Duration)>,
+    /// Where the parts begin and end. They are only read when the object has another version too.
+    pub(crate) bounds: OnceLock<PartBounds>,
+    /// Whether the file was overwritten in place, so that none of the bytes are left.
+    is_overwritten: AtomicBool,
+}
+
+impl Version {
+    pub(crate) fn new(meta: ObjectMeta, stored: Stored) -> Version {
+        Version { meta, stored, content: Arc::default() }
+    }
+
+    pub(crate) fn of(answer: &GetResult) -> Version {
+        Version::new(answer.meta.clone(), Stored::of(answer))
+    }
+
+    /// Returns true if one of these tags names this version.
+    pub(crate) fn is_named(&self, tags: &str) -> bool {
+        self.meta.e_tag.as_deref().is_some_and(|etag| tags.split(',').any(|tag| is_tag(etag, tag)))
+    }
+
+    /// Returns the bounds of its parts, if it is known to be Parquet and can still be read.
+    pub(crate) fn parquet(&self) -> Option<&PartBounds> {
+        let is_left = !self.content.is_overwritten.load(Ordering::Relaxed);
+        self.content.bounds.get().filter(|bounds| is_left && bounds.is_parquet())
+    }
+}
+
+impl Content {
+    /// Returns the open file. One that the cache has removed does not count.
+    pub(crate) fn copy(&self) -> Option<VersionCopy> {
+        locked(&self.open).0.clone().filter(|copy| !copy.is_gone())
+    }
+
+    /// Keeps a file open. Returns true if none was open before.
+    pub(crate) fn open(self: &Arc<Self>, copy: VersionCopy) -> bool {
+        if let VersionCopy::Entry(entry) = &copy {
+            entry.note_holder(self);
+        }
+        locked(&self.open).0.replace(copy).is_none()
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        locked(&self.open).0.as_ref().is_some_and(VersionCopy::is_whole)
+    }
+
+    /// Looks whether its file was overwritten in place.
+    pub(crate) fn examine(&self) {
+        if matches!(self.copy(), Some(VersionCopy::File(file)) if file.is_changed()) {
+            self.is_overwritten.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn used(&self) -> Duration {
+        locked(&self.open).1
+    }
+
+    pub(crate) fn note_use(&self, now: Duration) {
+        locked(&self.open).1 = now;
+    }
+}
+
+impl Holder for Content {
+    fn close(&self) {
+        locked(&self.open).0 = None;
+    }
+}
+
+/// Compares two tags. Azure writes a tag with quotes in responses, and without them in listings.
+pub(crate) fn is_tag(one: &str, other: &str) -> bool {
+    fn bare(tag: &str) -> &str {
+        tag.trim().trim_start_matches("W/").trim_matches('"')
+    }
+    other.trim() == "*" || bare(one) == bare(other)
+}
+
+/// Returns true if two versions have the same bytes.
+pub(crate) fn is_same(one: &ObjectMeta, other: &ObjectMeta) -> bool {
+    let tags = one.e_tag.as_deref().zip(other.e_tag.as_deref());
+    one.size == other.size && tags.is_some_and(|(one, other)| is_tag(one, other))
+}
