@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import pathlib
+import re
 import socket
 import threading
 import time
@@ -38,9 +39,13 @@ def test_a_narrow_list_costs_one_request_and_a_long_one_takes_nothing_from_an_ou
     assert peak_mib(copy) < 256 and copy.disk_bytes() < 2 << 20
     assert len(copy.listed("prefix=flat/00000&max-keys=40")) == 100
     copy.ask("/b?list-type=2&prefix=flat/00000&max-keys=40")
+    assert len(copy.listed("prefix=flat/00001&max-keys=40")) == 100
+    copy.bucket.put("flat/0000100", b"another")
+    changed = re.search(b"<NextContinuationToken>(.*?)<", copy.ask("/b?list-type=2&prefix=flat/00001&max-keys=40")[1])
     copy.bucket.failing = lambda _: 503
     assert (copy.listed("prefix=small/"), copy.ask("/b/small/a")[1]) == (["small/a"], b"a")
     assert len(copy.listed("prefix=flat/00000&max-keys=40")) == 100, "the first page has a newer token than the others"
+    assert changed and copy.ask(f"/b?list-type=2&prefix=flat/00001&max-keys=40&continuation-token={changed[1].decode()}")[0] == 503
 
 
 @pytest.mark.parametrize("is_directory", [False, True])

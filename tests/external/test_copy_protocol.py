@@ -56,7 +56,8 @@ def test_lists_have_any_prefix_and_delimiter(copy: Copy, place: pathlib.Path, ki
     copy.serve("--bucket", {"bucket": "b", "folder": "b=s3://b/in", "directory": f"b={place}/files"}[kind])
     stored = client(copy.serving.address)
     for prefix, delimiter in itertools.product(["", "a", "a/", "a/b", "ba", "none/", "\n"], ["", "/", "a", ".", "%", " ", "\n", "b/"]):
-        for call, start, size, after in [("list_objects_v2", "StartAfter", 2, ""), ("list_objects", "Marker", 1, ""), ("list_objects_v2", "StartAfter", 99, "a0")]:
+        for call, size, after in [("list_objects_v2", 2, ""), ("list_objects", 1, ""), ("list_objects_v2", 99, "a0")]:
+            start = "Marker" if call == "list_objects" else "StartAfter"
             lines = expected(prefix, delimiter, after)
             wanted = [sorted(lines[at : at + size]) for at in range(0, len(lines), size)] or [[]]
             assert pages(stored, call, size, Prefix=prefix, Delimiter=delimiter, **{start: after}) == wanted, (prefix, delimiter, call)
@@ -134,6 +135,8 @@ def test_a_directory_serves_any_name_and_survives_its_links(copy: Copy, place: p
     assert [copy.ask("/b/" + urllib.parse.quote(name))[1].decode() for name in [*names, "z"]] == [*names, "a/b"]
     assert {copy.ask(f"/b/{name}")[0] for name in ("self", "nowhere", "pipe", "a", "a/b/c", "a/../z", "%00")} == {404}
     until(lambda: "not UTF-8" in copy.serving.running.said(), "the name that is left out is printed")
+    (place / "files").rename(place / "elsewhere")
+    assert [copy.ask(path)[0] for path in ("/b?list-type=2", "/b/never-read")] == [503, 503], "a missing directory is not an empty one"
 
 
 def test_a_stale_condition_counts_before_a_range_beyond_the_end(copy: Copy) -> None:

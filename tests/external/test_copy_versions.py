@@ -50,6 +50,7 @@ def test_an_earlier_version_ends_when_access_is_refused_also_for_a_later_outage(
     copy.bucket.delete("gone")
     copy.bucket.failing = lambda key: 403 if key == "secret" else None
     time.sleep(FRESH)
+    assert copy.listed("") == ["secret"], "a list does not show the right to read"
     assert [copy.part("gone", wanted) for wanted in ("1-2", "0-3", "-3")] == [(206, b"12"), (404, b""), (404, b"")]
     assert (copy.ask("/b/gone")[0], copy.part("secret", "1-5")[0], copy.ask("/b/secret", If_Match=tag)[0]) == (404, 403, 403)
     copy.bucket.failing = lambda _: 503

@@ -93,6 +93,8 @@ pub(crate) struct History {
     earlier: Vec<Kept>,
     /// When the store was asked for its last answer. `None` if the object was written since.
     told: Option<Duration>,
+    /// When it was last asked for the object itself, and permitted that. A list does not show this right.
+    permitted: Option<Duration>,
     /// Answers to requests that were sent before this time are known to be out of date.
     valid_from: Duration,
 }
@@ -103,6 +105,12 @@ impl Kept {
         let size = self.version.meta.size;
         let (starts, ends) = self.version.parquet().map_or((false, false), |bounds| bounds.fit(range));
         if range.start < size { 1 + usize::from(starts) + usize::from(ends || range.end == size) } else { 0 }
+    }
+
+    /// Returns true if it is Parquet, and a range consists of whole parts of it or reaches exactly its last byte.
+    fn has_exactly(&self, range: &Range<u64>) -> bool {
+        let size = self.version.meta.size;
+        self.version.parquet().is_some_and(|bounds| range.end == size || bounds.fit(range) == (true, true))
     }
 
     fn is_read_within(&self, time: Duration, now: Duration) -> bool {
@@ -137,7 +145,7 @@ impl History {
 
     /// Returns true if the store need not be asked for a request that has arrived at this time.
     pub(crate) fn is_fresh(&self, want: &Want<'_>, arrived: Duration) -> bool {
-        let Some(told) = self.told.filter(|told| *told >= self.valid_from) else { return false };
+        let Some(asked) = self.permitted.filter(|asked| *asked >= self.valid_from) else { return false };
         let newest = self.shown.as_ref().and(self.all().next());
         let time = match (want, newest) {
             (_, Some(newest)) if !newest.is_described || newest.version.meta.e_tag.is_none() => return false,
@@ -148,11 +156,12 @@ impl History {
             // The reader may know of an object or a version that has just been written.
             _ => Duration::ZERO,
         };
-        arrived < told + time
+        arrived < asked + time
     }
 
     /// Notes the answer to a request that was sent at `asked`: a version, and whether its headers came with it.
     pub(crate) fn record(&mut self, found: Version, is_described: bool, asked: Duration, now: Duration) {
+        self.permitted = self.permitted.max(is_described.then_some(asked));
         if !self.takes(asked) {
             // A later list has confirmed the version, and this answer has the headers for it.
             let same = self.shown.as_mut().filter(|kept| !kept.is_described && is_described);
@@ -199,6 +208,7 @@ impl History {
 
     /// Notes that the store had no such object when it was asked.
     pub(crate) fn record_absence(&mut self, asked: Duration) {
+        self.permitted = self.permitted.max(Some(asked));
         if self.takes(asked) {
             self.retire();
         }
@@ -224,13 +234,13 @@ impl History {
 
     /// Notes that the last answer of the store is out of date.
     pub(crate) fn expire(&mut self, now: Duration) {
-        self.valid_from = now.max(self.told.unwrap_or_default() + Duration::from_nanos(1));
+        self.valid_from = now.max(self.permitted.unwrap_or_default() + Duration::from_nanos(1));
     }
 
     /// Notes that the object was written through this store. Its writer gets the new version at once.
     pub(crate) fn note_write(&mut self, now: Duration) {
         self.retire();
-        (self.told, self.valid_from) = (None, now);
+        (self.told, self.permitted, self.valid_from) = (None, None, now);
     }
 
     /// Notes that a request has got a version, and that other requests of its query may follow.
@@ -282,11 +292,11 @@ impl History {
             let best = best.filter(|kept| kept.fit(range) > usize::from(range.start == 0));
             return best.map_or(Choice::Absent, |kept| Choice::Version(Arc::clone(&kept.version)));
         };
-        let earlier = self.earlier.iter().rev().filter(|kept| kept.version.parquet().is_some());
+        let earlier = self.earlier.iter().rev().filter(|kept| kept.has_exactly(range));
         let earlier = earlier.max_by_key(|kept| kept.fit(range));
-        let best = earlier.filter(|kept| kept.fit(range) > shown.fit(range).max(1)).unwrap_or(shown);
+        let best = earlier.filter(|kept| kept.fit(range) > shown.fit(range)).unwrap_or(shown);
         let Some((next, _)) = self.next.as_deref() else { return Choice::Version(Arc::clone(&best.version)) };
-        let is_clear = best.version.parquet().is_some() && best.fit(range) > next.fit(range).max(1);
+        let is_clear = best.has_exactly(range) && best.fit(range) > next.fit(range);
         if next.fit(range) > best.fit(range) {
             // This reader knows the new version already, so its next ranges have to find it.
             self.show_next();

@@ -10,8 +10,6 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataR
 
 /// How much of the end of a file is read first.
 const TAIL_BYTES: u64 = 64 << 10;
-/// The first part of every file begins here, after the magic number.
-const FIRST_PART: u64 = 4;
 /// A file with a longer footer counts as one of another format.
 const FOOTER_BYTES_MAX: u64 = 32 << 20;
 
@@ -65,7 +63,11 @@ impl PartBounds {
                 add(dictionary.map_or(data, |offset| offset.min(data)), chunk.compressed_size());
                 let column_index = chunk.column_index_offset().zip(chunk.column_index_length());
                 let offset_index = chunk.offset_index_offset().zip(chunk.offset_index_length());
-                for (at, len) in column_index.into_iter().chain(offset_index) {
+                let filter = chunk.bloom_filter_offset().zip(chunk.bloom_filter_length());
+                if let Some(start) = dictionary.filter(|start| *start < data) {
+                    add(start, data - start);
+                }
+                for (at, len) in column_index.into_iter().chain(offset_index).chain(filter) {
                     add(at, len.into());
                 }
                 for page in pages.page_locations(column).into_iter().flatten() {
@@ -80,10 +82,9 @@ impl PartBounds {
         !self.starts.is_empty()
     }
 
-    /// Returns whether a range begins where a part does, and whether it ends where one does. The beginning of
-    /// the first part does not count, because it is the same in all files.
+    /// Returns whether a range begins where a part does, and whether it ends where one does.
     pub(crate) fn fit(&self, range: &Range<u64>) -> (bool, bool) {
-        (range.start > FIRST_PART && self.starts.contains(&range.start), self.ends.contains(&range.end))
+        (self.starts.contains(&range.start), self.ends.contains(&range.end))
     }
 
     /// Returns true if a range consists of whole parts in both files.
@@ -141,9 +142,9 @@ mod tests {
     fn a_file_says_where_its_column_chunks_and_pages_are() {
         let [two, three] = [file(2), file(3)].map(|file| bounds(Some(&file), file.len()));
         assert!(three.starts.len() >= 6 && three.ends.contains(&(file(3).len() as u64 - 8)), "{three:?}");
-        let end = *three.ends.first().unwrap();
+        let end = *three.starts.iter().nth(1).unwrap();
         let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.fit(&range));
-        assert_eq!(fits, [(false, true), (true, false), (false, false)]);
+        assert_eq!(fits, [(true, true), (true, false), (false, false)]);
         assert!(two.shares_a_range(&three), "one has a row group more");
         assert!(!two.shares_a_range(&PartBounds::with(&[4..end + 1, end + 1..end + 2])));
     }

@@ -101,7 +101,7 @@ impl CachedStore {
     }
 
     /// Returns the objects of a list as readers of this store see them, for a caller that has asked the store
-    /// for the list itself, `age` ago. That saves requests for those objects that are cached.
+    /// for the list itself, `age` ago.
     pub async fn shown(&self, objects: Vec<ObjectMeta>, age: Duration) -> Vec<ObjectMeta> {
         let asked = self.now().saturating_sub(age);
         stream::iter(objects).map(|meta| self.listed(meta, asked)).buffered(LISTED_AT_ONCE).collect().await

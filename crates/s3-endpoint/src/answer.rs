@@ -88,7 +88,7 @@ impl Refusal {
     pub(crate) const NOT_IMPLEMENTED: Refusal =
         Refusal::new(501, "NotImplemented", "only objects and lists of them can be read");
     pub(crate) const NO_PART: Refusal =
-        Refusal::new(416, "InvalidPartNumber", "every object here has one part, and its number is 1");
+        Refusal::new(416, "InvalidPartNumber", "every object is served here as one part, whose number is 1");
     pub(crate) const REPLACED: Refusal = Refusal::new(
         412,
         "PreconditionFailed",

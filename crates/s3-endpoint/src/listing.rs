@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use buckets::{Page, Reason, split_page};
+use buckets::{Away, Page, Reason, split_page};
 use chrono::SecondsFormat;
 use object_store::Error;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::keys::PLAIN_PATH;
 use crate::lister::Lister;
 use crate::objects::quoted;
+use crate::page_files::sum_of;
 use crate::request::{List, token_of};
 
 const HEAD: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
@@ -34,7 +35,7 @@ pub(crate) async fn page(name: &str, lister: &dyn Lister, list: &List) -> Result
     let (began, mut query) = (Instant::now(), list.query());
     loop {
         match lister.page(&query).await {
-            Err(error) if Reason::of(&error).is_transient() && began.elapsed() < BROKEN_TIME_MAX => {}
+            Err(error) if is_broken_off(&error) && began.elapsed() < BROKEN_TIME_MAX => {}
             // Some clients take an empty page for the end.
             Ok(page) if page.lines.is_empty() && page.token.is_some() && page.token != query.token => {
                 query.token = page.token;
@@ -42,6 +43,12 @@ pub(crate) async fn page(name: &str, lister: &dyn Lister, list: &List) -> Result
             found => return found.map(|page| written(name, list, &page)),
         }
     }
+}
+
+/// Returns true if the same request may succeed at once.
+fn is_broken_off(error: &Error) -> bool {
+    Reason::of(error).is_transient()
+        && !std::error::Error::source(error).is_some_and(<dyn std::error::Error>::is::<Away>)
 }
 
 /// Returns text for XML. Control characters are written by their numbers, as S3 does.
@@ -87,7 +94,7 @@ fn written(name: &str, list: &List, page: &Page) -> String {
     let last_key = page.last.as_deref().unwrap_or_default();
     match &page.token {
         Some(_) if list.is_first_version => put("NextMarker", &shown(last_key)),
-        Some(token) => put("NextContinuationToken", &token_of(last_key, token)),
+        Some(token) => put("NextContinuationToken", &token_of(last_key, token, &digest(list.before(), page))),
         None => {}
     }
     if !list.is_first_version {
@@ -109,6 +116,19 @@ fn written(name: &str, list: &List, page: &Page) -> String {
         put("CommonPrefixes", &format!("<Prefix>{}</Prefix>", shown(&group.key)));
     }
     text + "</ListBucketResult>"
+}
+
+/// Returns a digest of the keys and versions on a page and on those before it.
+fn digest(before: &str, page: &Page) -> String {
+    let lines = page.lines.iter().flat_map(|line| {
+        [
+            &line.key,
+            "\0",
+            line.object.as_ref().and_then(|object| object.etag.as_deref()).unwrap_or_default(),
+            "\0",
+        ]
+    });
+    sum_of(&[before].into_iter().chain(lines).collect::<String>())
 }
 
 /// Returns a remembered page as the answer to this request, whose token may be another one for the same place.

@@ -228,11 +228,12 @@ impl std::fmt::Debug for Pages {
 }
 
 /// Returns the name under which a page is kept, and under which other workers ask for it. A store may give
-/// another token each time, so a later page is known by the last key before it. The text is part of the format.
+/// another token each time, so a later page is known by the lines before it. So it never continues a list that has
+/// changed since. The text is part of the format.
 pub(crate) fn file_name(list: &List) -> String {
     let List { prefix, delimiter, keys_max, encodes_keys, is_first_version, .. } = list;
     let (after, token) = match list.place() {
-        Some((key, _)) => (key.clone(), Some(hex::encode(key))),
+        Some((key, _)) => (key.clone(), Some(hex::encode(key) + list.before())),
         None => (list.after.clone(), list.token.clone()),
     };
     let is_by_folder = match delimiter.as_str() {

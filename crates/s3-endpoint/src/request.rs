@@ -10,7 +10,7 @@ use crate::answer::Refusal;
 /// The highest number of lines in a page. S3 returns no more either.
 const KEYS_MAX: usize = 1000;
 
-/// Separates the two parts of a token.
+/// Separates the parts of a token.
 const IN_TOKEN: char = 'z';
 
 /// What is asked about a bucket.
@@ -74,10 +74,18 @@ impl List {
     pub(crate) fn place(&self) -> Option<(String, Option<String>)> {
         let text = |digits: &str| String::from_utf8(hex::decode(digits).ok()?).ok();
         let token = self.token.as_deref().filter(|token| !token.is_empty())?;
-        match token.split_once(IN_TOKEN) {
-            Some((key, token)) => Some((text(key)?, Some(text(token)?))),
-            None => Some((text(token)?, None)),
+        match token.split(IN_TOKEN).collect::<Vec<_>>().as_slice() {
+            [key, token, before] if !token.is_empty() && hex::decode(before).is_ok() => {
+                Some((text(key)?, Some(text(token)?)))
+            }
+            [key] => Some((text(key)?, None)),
+            _ => None,
         }
+    }
+
+    /// Returns the digest of the lines of all pages before this one. It is empty if the token has none.
+    pub(crate) fn before(&self) -> &str {
+        self.token.as_deref().and_then(|token| token.rsplit_once(IN_TOKEN)).map_or("", |(_, digest)| digest)
     }
 }
 
@@ -273,10 +281,10 @@ impl Query {
     }
 }
 
-/// Returns the token for the page after a key, with the store's own. It consists of letters and digits, because
+/// Returns the token for the page after a key, with the store's own and the digest of all lines so far. It consists of letters and digits, because
 /// some engines encode it twice.
-pub(crate) fn token_of(key: &str, of_store: &str) -> String {
-    format!("{}{IN_TOKEN}{}", hex::encode(key), hex::encode(of_store))
+pub(crate) fn token_of(key: &str, of_store: &str, digest: &str) -> String {
+    format!("{}{IN_TOKEN}{}{IN_TOKEN}{digest}", hex::encode(key), hex::encode(of_store))
 }
 
 /// Parses the range in a header: `bytes=a-b`, `a-` or `-n`. Anything else, such as several ranges, is
@@ -353,7 +361,7 @@ mod tests {
             Err(refusal) => Err(refusal),
             other => panic!("{other:?}"),
         };
-        let token = token_of("a/é", "1+/=");
+        let token = token_of("a/é", "1+/=", "07");
         let page =
             list(&format!("list-type=2&prefix=a%2F&continuation-token={token}&start-after=x")).unwrap();
         let PageQuery { prefix, after, token, lines_max, .. } = page.query();

@@ -96,8 +96,16 @@ fn a_range_that_fits_only_an_earlier_footer_gets_that_version_for_ten_minutes() 
         history.tell(etag, &ends, seconds);
         history.expect(&[(seconds, Beginning, etag)]);
     }
-    let parts =
-        [(4..700, "1"), (700..701, "1"), (4..950, "2"), (800..850, "3"), (990..1_000, "1"), (4..6, "3")];
+    let parts = [
+        (4..700, "1"),
+        (700..750, "1"),
+        (700..701, "3"),
+        (699..700, "3"),
+        (4..950, "2"),
+        (800..850, "3"),
+        (990..1_000, "1"),
+        (4..6, "3"),
+    ];
     history.expect(&parts.map(|(range, etag)| (3.0, Part(range), etag)));
     history.expect(&[
         (599.0, Part(4..700), "1"),
@@ -182,11 +190,12 @@ fn the_same_bytes_get_their_new_time_and_headers() {
     history.tell("\"0x8DC\"", &[900], 0.0);
     let content = Arc::clone(&history.newest().unwrap().content);
     history.record(version("0x8DC", &[900]), false, at(1.0), at(1.0));
-    assert!(history.is_fresh(&Part(5..6), at(2.9)), "a list has confirmed it");
+    assert!(history.is_fresh(&Part(5..6), at(1.9)));
+    assert!(!history.is_fresh(&Part(5..6), at(2.0)), "a list does not show the right to read");
     let mut again = version("0x8DC", &[900]);
     again.meta.last_modified += chrono::TimeDelta::days(1);
-    history.record(again, false, at(3.0), at(3.0));
-    assert!(!history.is_fresh(&Part(5..6), at(3.0)), "it may have other headers");
+    history.record(again, false, at(1.5), at(1.5));
+    assert!(!history.is_fresh(&Part(5..6), at(1.5)), "it may have other headers");
     let newest = history.newest().unwrap();
     assert!(newest.meta.last_modified.timestamp() == 86_400 && Arc::ptr_eq(&newest.content, &content));
 }

@@ -8,7 +8,7 @@ use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use buckets::{Listed, plain_path};
+use buckets::{Away, Listed, plain_path};
 use chunk_store::chunk_folder;
 use futures_util::{StreamExt, stream};
 use host::{Disk, File};
@@ -81,6 +81,16 @@ impl Directory {
         Disk::open_existing(root).map(|disk| Directory { root: disk.root().into() })
     }
 
+    /// Fails if the directory itself is missing, so that nobody takes that for a bucket without data.
+    pub(super) fn expect_there(&self) -> Result<()> {
+        let away = || Away(format!("the directory {} is missing", self.root.display()));
+        if self.root.is_dir() {
+            Ok(())
+        } else {
+            Err(Error::Generic { store: "directory", source: away().into() })
+        }
+    }
+
     /// Opens the file of an object, and describes it.
     fn file(&self, location: &Path) -> io::Result<(File, ObjectMeta)> {
         let path: PathBuf =
@@ -112,8 +122,12 @@ impl Layer for Directory {
     /// Only describes the file. The cache takes its bytes from [`Copies::find`], unless it has changed since.
     async fn get(&self, _: &AnyStore, location: &Path, options: GetOptions) -> Result<GetResult> {
         let (directory, wanted) = (self.clone(), location.clone());
-        let found = spawn_blocking(move || directory.file(&wanted)).await?;
-        let (_, meta) = found.map_err(|error| store_error(location.as_ref(), error))?;
+        let describe = move || {
+            let failed =
+                |error| directory.expect_there().err().unwrap_or_else(|| store_error(wanted.as_ref(), error));
+            directory.file(&wanted).map(|(_, meta)| meta).map_err(failed)
+        };
+        let meta = spawn_blocking(describe).await??;
         let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);
         let changed =
             Error::Precondition { path: location.to_string(), source: "the file has changed".into() };

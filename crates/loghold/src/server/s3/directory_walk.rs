@@ -23,9 +23,18 @@ const NAMES_MIN: usize = 1_000;
 impl Walk for Directory {
     fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, object_store::Result<Vec<Line>>> {
         let (directory, own) = (self.clone(), query.clone());
-        let walk =
-            move || Walking { directory, query: own, count, lines: Vec::new(), above: Vec::new() }.all();
-        Box::pin(async { spawn_blocking(walk).await?.map_err(|error| store_error(&query.prefix, error)) })
+        let walk = move || {
+            let walking = Walking {
+                directory: directory.clone(),
+                query: own.clone(),
+                count,
+                lines: Vec::new(),
+                above: Vec::new(),
+            };
+            let lines = walking.all().map_err(|error| store_error(&own.prefix, error));
+            directory.expect_there().and(lines)
+        };
+        Box::pin(async { spawn_blocking(walk).await? })
     }
 
     fn ahead(&self, query: &Query) -> (usize, Duration) {
