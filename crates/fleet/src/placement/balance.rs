@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use super::{Replica, Standing, Work, is_staying, mix};
 
-/// How full a worker is: its capacity is 2^32.
+/// How full a worker is: its capacity is 2^[`LEVEL_BITS`]. A nearly empty disk still needs a fine measure.
 type Level = u64;
+const LEVEL_BITS: u32 = 52;
 
 /// Workers within 2 % of the average are balanced. Others are brought within 1.5 %, so that small changes do
 /// not cause moves again.
@@ -153,7 +154,7 @@ impl Work<'_> {
         let present = || group.iter().filter_map(|worker| self.here(*worker));
         let capacity: u128 = present().map(|(capacity, _)| u128::from(capacity)).sum();
         let staying: u128 = present().map(|(_, staying)| u128::from(staying)).sum();
-        u64::try_from((staying << 32).checked_div(capacity)?).ok()
+        u64::try_from((staying << LEVEL_BITS).checked_div(capacity)?).ok()
     }
 
     /// Returns how many bytes each worker gives and takes; `None` if all are balanced.
@@ -211,7 +212,7 @@ fn beside(level: Level, per_mille: u64) -> Level {
 }
 
 fn at_level(capacity: u64, level: Level) -> u64 {
-    u64::try_from((u128::from(capacity) * u128::from(level)) >> 32).unwrap_or(u64::MAX)
+    u64::try_from((u128::from(capacity) * u128::from(level)) >> LEVEL_BITS).unwrap_or(u64::MAX)
 }
 
 fn excess((capacity, staying): (u64, u64), level: Level) -> u64 {
@@ -224,7 +225,7 @@ fn lack((capacity, staying): (u64, u64), level: Level) -> u64 {
 
 /// Returns the lowest level from which on the condition is true.
 fn level_of(is_reached: impl Fn(Level) -> bool) -> Level {
-    let (mut low, mut high) = (0, 2 << 32);
+    let (mut low, mut high) = (0, 2 << LEVEL_BITS);
     while low < high {
         let middle = low + (high - low) / 2;
         if is_reached(middle) { high = middle } else { low = middle + 1 }

@@ -376,3 +376,22 @@ fn a_chunk_that_was_replaced_stays_until_the_new_one_is_there() {
     assert_eq!(place(fleet, held(false)).replicas.of(0), [Replica::planned(0).held().leaving()]);
     assert!(place(fleet, held(true)).replicas.of(0).is_empty());
 }
+
+#[test]
+fn a_drain_moves_little_more_than_its_worker_has_however_empty_the_disks_are() {
+    let percents = |capacity: u64| -> Vec<u64> {
+        let drained = |worker: usize| {
+            let mut story = Story::new(1_500, 12, 3, 2, &mut Dice(worker as u64));
+            story.sites.iter_mut().for_each(|site| site.capacity = capacity);
+            story.chunks.iter_mut().for_each(|chunk| chunk.bytes = 1_000 + chunk.bytes % 97);
+            story.settle();
+            let least = story.stored()[worker];
+            story.sites[worker].standing = Standing::Leaving;
+            story.settle() * 100 / least
+        };
+        (0..12).map(drained).collect()
+    };
+    let (small, large) = (percents(1 << 30), percents(200 << 30));
+    println!("{large:?} % of the least");
+    assert!(small == large && large.iter().sum::<u64>() <= 12 * 101, "{small:?} and {large:?}");
+}
