@@ -1,6 +1,7 @@
 //! `Json`: divides JSON into records. Each value at the top is one, and an array there gives one for each element.
 
 use crate::error::Error;
+use crate::plain::object_len;
 use crate::value::{Expected, compact, pass_value};
 use crate::window::Window;
 
@@ -37,10 +38,16 @@ impl Json {
         }
         window.begin();
         let (line, column) = (window.line(), window.column());
-        pass_value(window, &mut self.closers).map_err(|expected| broken(window, expected))?;
+        let plain_len = object_len(window.ahead());
+        match plain_len {
+            Some(len) => window.advance(len),
+            None => pass_value(window, &mut self.closers).map_err(|expected| broken(window, expected))?,
+        }
         let record = window.record();
         window.expect_sound(record.len())?;
-        if let Err(error) = str::from_utf8(record) {
+        if !record.is_ascii()
+            && let Err(error) = str::from_utf8(record)
+        {
             let before = record.get(..error.valid_up_to()).unwrap_or_default();
             let line = line + memchr::memchr_iter(b'\n', before).count() as u64;
             let column = memchr::memrchr(b'\n', before)
@@ -52,7 +59,7 @@ impl Json {
         if self.place == Place::Top {
             self.last = Some((window.line(), record.ends_with(b"}")));
         }
-        if memchr::memchr2(b'\n', b'\r', record).is_none() {
+        if plain_len.is_some() || memchr::memchr2(b'\n', b'\r', record).is_none() {
             return Ok(Some(record));
         }
         compact(record, &mut self.compacted);

@@ -17,6 +17,7 @@ mod guess;
 mod json;
 mod media;
 mod packing;
+mod plain;
 mod records;
 mod value;
 mod window;
