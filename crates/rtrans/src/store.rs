@@ -438,6 +438,13 @@ impl Segments {
         }
     }
 
+    /// Counts bytes that were read in passing. Format 1 maps no files.
+    pub(crate) fn note_passed(&self, bytes: usize) {
+        if let Segments::Format2(segments) = self {
+            segments.note_passed(bytes);
+        }
+    }
+
     /// Returns the timelines of the log. A new one begins with each rollback, and in format 2 with each
     /// writer.
     pub(crate) fn timelines(&self) -> &PublishedTimelines {

@@ -23,6 +23,9 @@ use crate::timelines::PublishedTimelines;
 /// mapping, and a process can usually have 65,530 of them.
 const OPENED_MAX: u64 = 1024;
 
+/// After so many bytes were read in passing, the mapped files leave the memory of the process.
+const PASSED_BYTES_MAX: u64 = 8 << 20;
+
 /// The reading side of a log.
 #[derive(Debug)]
 pub(crate) struct SegmentSet {
@@ -31,6 +34,8 @@ pub(crate) struct SegmentSet {
     line: ArcSwap<Vec<Arc<Slot>>>,
     /// How many files were opened.
     opened: AtomicU64,
+    /// How many bytes were read in passing since the files last left the memory.
+    passed: AtomicU64,
     /// Records before this one are trimmed.
     pub(crate) first: AtomicU64,
     /// The id after the last record that may be read. It is published after the record's bytes and its entry
@@ -71,6 +76,7 @@ impl SegmentSet {
             parameters: *parameters,
             line: ArcSwap::default(),
             opened: AtomicU64::new(0),
+            passed: AtomicU64::new(0),
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
             unindexed: Mutex::new(Vec::new()),
@@ -161,6 +167,18 @@ impl SegmentSet {
         let (segment, end) = self.segment_of(&line, ids.start)?;
         let run = segment.run(ids.start..ids.end.min(end), bytes_max, room);
         run.map_err(|error| self.whole_gap(error, segment, ids.start, end))
+    }
+
+    pub(crate) fn note_passed(&self, bytes: usize) {
+        if self.passed.fetch_add(bytes as u64, Ordering::Relaxed) >= PASSED_BYTES_MAX {
+            self.release();
+        }
+    }
+
+    /// Stops counting the mapped files as memory of this process, until they are read again.
+    pub(crate) fn release(&self) {
+        self.passed.store(0, Ordering::Relaxed);
+        self.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.map.release());
     }
 
     /// Adds the first of the records that have these types, about [`RUN_BYTES`] at most. At least one is added,

@@ -267,7 +267,7 @@ impl Writer {
         self.pool.rest();
         self.segments.close_unused();
         // One read can map a whole small file, and a thousand idle logs would take a quarter of a gigabyte.
-        self.segments.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.map.release());
+        self.segments.release();
     }
 
     /// Opens the last file again.

@@ -23,11 +23,28 @@ pub struct Batches {
     error: Option<Error>,
     /// The buffer of the last batch. It is used again if the batch was dropped in the meantime.
     buffer: Arc<Vec<u8>>,
+    is_in_passing: bool,
 }
 
 impl Batches {
     pub(crate) fn new(reader: Reader, from: u64, end: u64, error: Option<Error>) -> Batches {
-        Batches { reader, next: from, end, run_bytes: FIRST_RUN_BYTES, error, buffer: Arc::default() }
+        Batches {
+            reader,
+            next: from,
+            end,
+            run_bytes: FIRST_RUN_BYTES,
+            error,
+            buffer: Arc::default(),
+            is_in_passing: false,
+        }
+    }
+
+    /// Says that the records will not be read again soon. The log's files are mapped into memory, so what was read
+    /// counts as memory of this process. After some megabytes that were read in passing, that ends for all files of
+    /// the log. They stay in the page cache.
+    #[must_use]
+    pub fn in_passing(self) -> Batches {
+        Batches { is_in_passing: true, ..self }
     }
 
     /// Returns the first id of the next batch.
@@ -88,6 +105,9 @@ impl Iterator for Batches {
             self.next = batch.first().get().saturating_add(batch.len() as u64);
             self.buffer = Arc::clone(&batch.frames);
             self.run_bytes = RUN_BYTES.min(run_bytes * 4);
+            if self.is_in_passing {
+                self.reader.segments.note_passed(batch.frames.len());
+            }
         }
         Some(batch)
     }

@@ -11,6 +11,7 @@ use crate::plan::{Finality, Late, Numbering, Pending, Plan};
 use crate::rows::trial::Misfits;
 use crate::rows::walk::{Walk, document_to_walk, keys_to_walk};
 use crate::seal::sealing::{Base, trimmed};
+use crate::values::json::Json;
 use crate::values::json_path::Keys;
 
 /// How many records are read backwards at most to find one that names its block.
@@ -158,15 +159,25 @@ impl Scout {
         self.take_final(plan, mark);
         // A later rollback separates this timeline from the records that are read below.
         let timeline = log.place(log.next_id()).timeline();
-        let mut batches = log.batches(self.next..);
+        // Then each record is a block, and final as soon as it is read.
+        let is_each_final = plan.numbering == Numbering::OnePerBlock
+            && plan.finality == Finality::Lag(0)
+            && plan.parent.is_none();
+        let mut batches = log.batches(self.next..).in_passing();
         while !self.is_over(plan, mark)
             && let Some(batch) = batches.next()
         {
             let batch = batch.map_err(|error| trimmed(self.first, error))?;
             let mut seen = None;
             for record in batch.records() {
-                self.add(plan, record)?;
-                self.take_final(plan, mark);
+                if is_each_final {
+                    self.walk.step_unlinked(plan, record.id, &Ok(Json::Null))?;
+                    self.read.add(record.bytes.len(), record.appended_at);
+                    (self.whole, self.whole_last, self.next) = (self.read, Some(record.id), record.id.next());
+                } else {
+                    self.add(plan, record)?;
+                    self.take_final(plan, mark);
+                }
                 seen = Some(record);
                 if self.is_over(plan, mark) {
                     break;

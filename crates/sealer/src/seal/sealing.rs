@@ -9,8 +9,8 @@ use bytes::Bytes;
 use chunk_store::{
     ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Store, record_digest,
 };
+use ring::digest::{SHA256, digest};
 use rtrans::{Place, Reader, RecordRef, TransId};
-use sha2::{Digest, Sha256};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::Encoder;
@@ -216,7 +216,7 @@ fn each_row(
     let (first, keys) = (base.next(), keys(plan));
     let mut blocks: Option<(u64, u64)> = None;
     let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
-    for batch in log.batches(first..=last) {
+    for batch in log.batches(first..=last).in_passing() {
         for record in batch.map_err(|error| trimmed(first, error))?.records() {
             // The manifest names only the first and the last record, and the log is trimmed by it.
             assert_eq!(record.id, next, "the records of a chunk have ids without holes");
@@ -269,7 +269,7 @@ pub(crate) fn with_shape(manifest: &mut Manifest, (bytes, rows): (Bytes, u64), s
 }
 
 fn entry(bytes: &[u8], kind: FileKind, rows: u64) -> FileEntry {
-    let (blake3, sha256) = (hex::encode(blake3::hash(bytes).as_bytes()), hex::encode(Sha256::digest(bytes)));
+    let (blake3, sha256) = (hex::encode(blake3::hash(bytes).as_bytes()), hex::encode(digest(&SHA256, bytes)));
     FileEntry { blake3, bytes: bytes.len() as u64, kind, rows, sha256 }
 }
 

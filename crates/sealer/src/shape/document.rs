@@ -7,7 +7,7 @@ use std::mem;
 use crate::values::json::Json;
 
 /// Longer records are kept as bytes, because their values would take many times their size.
-const PARSED_BYTES_MAX: usize = 16 << 20;
+pub(super) const PARSED_BYTES_MAX: usize = 16 << 20;
 
 /// Up to so many keys, comparing each with each is faster than a map.
 const FEW_KEYS: usize = 24;

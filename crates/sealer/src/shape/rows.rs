@@ -1,5 +1,7 @@
 //! `Rows`: makes exactly one row of each record, and lets the shape grow by it.
 
+mod usual;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
@@ -10,10 +12,11 @@ use rtrans::{RecordRef, TypeNo};
 
 use crate::shape::arrays::converted;
 use crate::shape::cell::first_kind;
-use crate::shape::document::{is_void, parse, text_of};
+use crate::shape::document::{PARSED_BYTES_MAX, is_void, parse, text_of};
 use crate::shape::kind::Kind;
 use crate::shape::names::{is_data, new_name};
 use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::rows::usual::{Quoted, Usual};
 use crate::shape::schema::View;
 use crate::shape::sent;
 use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
@@ -44,6 +47,7 @@ pub(crate) struct Rows {
     len: usize,
     bytes: usize,
     objects: usize,
+    usual: Usual,
 }
 
 /// The cells of one column. Nulls are only added before the next cell that is none, so a key that a record lacks
@@ -56,6 +60,9 @@ struct Slot {
     /// One for each field of the column, and their places by key.
     fields: Vec<Slot>,
     places: HashMap<String, usize>,
+    /// Its own key, and the last object of a usual record that had it.
+    key: Quoted,
+    serial: u64,
 }
 
 /// What all columns share while a record is split.
@@ -85,8 +92,8 @@ struct Notes<'a> {
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
-        let (system, types, sent) = Default::default();
-        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0 }
+        let (system, types, sent, usual) = Default::default();
+        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0, usual }
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -94,11 +101,39 @@ impl Rows {
     }
 
     pub(crate) fn add(&mut self, record: RecordRef<'_>) {
+        self.add_by(record, true);
+    }
+
+    /// Returns true if the record went the way for usual ones.
+    pub(super) fn add_by(&mut self, record: RecordRef<'_>, may_be_usual: bool) -> bool {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
         self.add_optional_cells(record.type_no, envelope.as_ref());
+        let usual = value.filter(|value| may_be_usual && value.len() <= PARSED_BYTES_MAX);
+        let is_usual =
+            usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
+        if !is_usual {
+            self.add_any(record.id.get(), value, envelope.is_some());
+        }
+        let [ids, times, _, exact, _] = &mut self.system;
+        if is_usual {
+            self.objects += self.usual.objects;
+            self.usual.exact().inspect(|text| exact.put_text(self.len, text));
+        }
+        ids.put_number(self.len, record.id.get().into());
+        let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        if let Some(micros) = since.and_then(|since| i64::try_from(since.as_micros()).ok()) {
+            times.put_number(self.len, micros.into());
+        }
+        self.len += 1;
+        self.bytes += record.bytes.len();
+        is_usual
+    }
+
+    /// The general way, for any value of a record.
+    fn add_any(&mut self, id: u64, value: Option<&[u8]>, has_envelope: bool) {
         let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
-        let (id, leaves) = (record.id.get(), &mut self.leaves);
+        let leaves = &mut self.leaves;
         let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX };
         let (notes, is_odd) = match value.and_then(parse) {
             Some((Json::Map(all), is_odd)) => {
@@ -111,28 +146,22 @@ impl Rows {
             None if value.is_none() => (Notes::default(), false),
             None => {
                 // The frame is a zero byte, and then the id of the schema in four bytes.
-                let is_framed = envelope.is_some() && matches!(value, Some([0, _, _, _, _, ..]));
+                let is_framed = has_envelope && matches!(value, Some([0, _, _, _, _, ..]));
                 if is_framed { framed } else { unread }.add(id);
                 (Notes::default(), true)
             }
         };
         self.objects += OBJECTS_MAX - fold.objects_left;
-        let micros = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
-        let cells = [
-            Some(Cell::Whole(id.into())),
-            micros
-                .and_then(|since| i64::try_from(since.as_micros()).ok())
-                .map(|micros| Cell::Whole(micros.into())),
-            notes.rest.map(text),
-            notes.exact.map(text),
-            value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value))),
-        ];
-        for (column, cell) in self.system.iter_mut().zip(&cells) {
-            column.push(cell.as_ref().unwrap_or(&Cell::Null));
+        let raw = value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value)));
+        for (column, cell) in
+            self.system.iter_mut().skip(2).zip([notes.rest.map(text), notes.exact.map(text), raw])
+        {
+            if let Some(cell) = &cell {
+                column.fill_up(self.len);
+                column.push(cell);
+            }
         }
-        self.len += 1;
-        self.bytes += record.bytes.len();
     }
 
     /// Fills the system columns that a table only gets with the first record that needs them.
@@ -323,7 +352,7 @@ impl Fold<'_> {
             new_name(path.step, others, is_at_top)
         };
         slot.places.insert(path.step.to_owned(), parent.fields.len());
-        slot.fields.push(Slot::default());
+        slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
         parent.fields.push(Node {
             has_twin,
             is_pinned: pin.is_some(),
@@ -368,6 +397,7 @@ impl Slot {
         Slot {
             fields: node.fields.iter().map(Slot::of).collect(),
             places: places.collect(),
+            key: Quoted::new(&node.key),
             ..Slot::default()
         }
     }

@@ -271,3 +271,58 @@ fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
     let again = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
     assert_eq!(again.into_iter().map(|record| (record.type_no, record.bytes)).collect::<Vec<_>>(), records);
 }
+
+/// Returns a record of the kind that `model` chooses, with other values, and now and then other keys.
+fn similar_value(model: &mut Random, random: &mut Random, values: &[&str], depth: u64) -> String {
+    let (kind, count, usual) =
+        (model.below(if depth < 3 { 6 } else { 1 }), 1 + model.below(3), pick(model, values));
+    let blank = if random.below(8) == 0 { " " } else { "" };
+    let value = if depth == 0 || kind == 5 {
+        let first = usize::try_from(model.below(9)).unwrap();
+        let entries = KEYS.iter().skip(first).take(usize::try_from(count).unwrap()).map(|key| {
+            let key = if random.below(40) == 0 { pick(random, &KEYS) } else { key };
+            format!("{blank}\"{key}\"{blank}:{}", similar_value(model, random, values, depth + 1))
+        });
+        format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
+    } else if kind == 4 {
+        let seed = model.below(u64::MAX);
+        let items =
+            (0..random.below(4)).map(|_| similar_value(&mut Random::new(seed), random, values, depth + 1));
+        format!("[{}]", items.collect::<Vec<_>>().join(","))
+    } else {
+        usual.to_owned()
+    };
+    let other = pick(random, values);
+    format!(
+        "{blank}{}{blank}",
+        [other, "null"].get(usize::try_from(random.below(25)).unwrap()).unwrap_or(&&*value)
+    )
+}
+
+#[test]
+fn a_usual_record_makes_the_row_that_the_general_way_makes() {
+    let more =
+        "-0.0 123456789012345 1234567890123456 0.000001234 -12.50 01 1. - nul tru 1e \"\\ud800\" \"é\" false";
+    let (all, mut usual): (Vec<&str>, usize) =
+        (VALUES.split_whitespace().chain(more.split(' ')).collect(), 0);
+    for seed in 0..1500 {
+        let mut random = Random::new(seed);
+        let values: Vec<&str> = (0..2 + seed % 5).map(|_| pick(&mut random, &all)).collect();
+        let kinds = ["text", "json", "bool", "long", "double", "decimal(20,2)", "date", "time", "local_time"];
+        let pin = Pin::new(pick(&mut random, &["a", "b", "id", "at"]), pick(&mut random, &kinds)).unwrap();
+        let mut both = [(); 2].map(|()| Rows::new(Shape::new(std::slice::from_ref(&pin))));
+        for id in 1..=40 {
+            let record = similar_value(&mut Random::new(seed), &mut random, &values, 0);
+            let id = TransId::new(id).unwrap();
+            let record = RecordRef { id, type_no: TypeNo(0), appended_at: None, bytes: record.as_bytes() };
+            usual += usize::from(both[0].add_by(record, true));
+            both[1].add_by(record, false);
+            if id.get().is_multiple_of(20) {
+                assert_eq!(both[0].take().unwrap(), both[1].take().unwrap(), "seed {seed}");
+            }
+        }
+        let [one, other] = both.map(Rows::into_shape);
+        assert_eq!(one, other, "seed {seed}");
+    }
+    assert!(usual > 10_000, "only {usual} records were usual");
+}

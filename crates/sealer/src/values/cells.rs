@@ -37,6 +37,34 @@ impl Cells {
         self.is_there.push(!matches!(cell, Cell::Null));
     }
 
+    /// Adds the cell with the number `at`, after nulls for those before it. It is a whole number, or the bits of a float.
+    #[inline]
+    pub(crate) fn put_number(&mut self, at: usize, number: i128) {
+        self.fill_up(at);
+        self.numbers.push(number);
+        self.is_there.push(true);
+    }
+
+    /// The same for a text.
+    #[inline]
+    pub(crate) fn put_text(&mut self, at: usize, text: &str) {
+        let len = self.add_bytes(text.as_bytes());
+        self.put_number(at, len);
+    }
+
+    /// Returns the sum of the numbers from this cell on.
+    pub(crate) fn sum_from(&self, first: usize) -> usize {
+        narrow(self.numbers.iter().skip(first).sum())
+    }
+
+    /// Removes the cells after the first `len`, if there are more.
+    pub(crate) fn keep_first(&mut self, len: usize) {
+        if self.numbers.len() > len {
+            self.truncate(len);
+        }
+    }
+
+    #[inline]
     fn add_bytes(&mut self, bytes: &[u8]) -> i128 {
         self.bytes.extend_from_slice(bytes);
         bytes.len() as i128
@@ -95,8 +123,7 @@ impl Cells {
 
     /// Takes all cells out, as a column of this type.
     pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
-        let nulls = NullBuffer::from(self.is_there.as_slice());
-        let column = ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(Some(nulls));
+        let column = ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(self.nulls());
         let room = Vec::with_capacity(self.bytes.len());
         let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
         let column = match of {
@@ -116,6 +143,15 @@ impl Cells {
         self.numbers.clear();
         self.is_there.clear();
         column.build()
+    }
+
+    fn nulls(&self) -> Option<NullBuffer> {
+        // Unlike `contains`, this does not stop early, and so looks at many cells at a time.
+        let (all, any) =
+            self.is_there.iter().fold((true, false), |(all, any), is_there| (all & is_there, any | is_there));
+        (!all).then(|| {
+            if any { self.is_there.as_slice().into() } else { NullBuffer::new_null(self.is_there.len()) }
+        })
     }
 
     fn values<T: ArrowNativeType + TryFrom<i128>>(&self) -> Buffer {

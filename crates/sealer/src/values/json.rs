@@ -50,6 +50,15 @@ impl<'a> Json<'a> {
         scan.next(end).is_none().then_some((document, scan.has_no_number?))
     }
 
+    /// Reads the text, the number, true or false that begins at an index, and returns where it ends.
+    pub(crate) fn single_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
+        let (mut scan, mut value) =
+            (Scan { text, depth: 0, unescaped: None, has_no_number: Some(false) }, Json::Null);
+        let first = scan.byte(at).filter(|first| !matches!(first, b'{' | b'['))?;
+        let end = scan.value(first, at + 1, Some(&mut value))?;
+        (value != Json::Null).then_some((value, end))
+    }
+
     /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
     pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
         match self {
@@ -342,7 +351,8 @@ fn whole(text: &str) -> Option<i128> {
 }
 
 /// Returns the index of the first quote, backslash or control character. Examines eight bytes at a time.
-fn special(bytes: &[u8]) -> Option<usize> {
+#[inline]
+pub(crate) fn special(bytes: &[u8]) -> Option<usize> {
     const fn eight(byte: u8) -> u64 {
         u64::from_le_bytes([byte; 8])
     }

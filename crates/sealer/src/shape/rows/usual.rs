@@ -1,0 +1,338 @@
+//! A faster way for a usual record: one whose values all go into their cells exactly, and change no column. Its text
+//! is read once, and no document is built. Any other record is taken back, and goes the general way.
+//!
+//! Both ways must make the same row, because the bytes of a chunk depend on its records alone.
+
+use std::borrow::Cow;
+
+use crate::shape::kind::Kind;
+use crate::shape::rows::{OBJECTS_MAX, Slot};
+use crate::shape::tree::Node;
+use crate::values::json::{Json, special};
+use crate::values::value::Cell;
+
+/// A number with so many digits is exact as a double, and so is the power of ten by which it is divided.
+const DIGITS_MAX: usize = 15;
+const POWERS: [f64; DIGITS_MAX + 1] =
+    [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
+
+/// The most keys of a record that are null and have no column. Each is compared with the others of its object.
+const STRANGERS_MAX: usize = 32;
+
+/// The most records that go the general way without a try, after tries have failed.
+const PAUSE_MAX: u32 = 64;
+
+/// A key as JSON has it, with its quotes.
+#[derive(Debug, Default)]
+pub(super) struct Quoted {
+    text: String,
+    /// Its first bytes, and which of these it has.
+    head: u128,
+    mask: u128,
+}
+
+/// What is kept from one record to the next.
+#[derive(Debug, Default)]
+pub(super) struct Usual {
+    /// The text for `_exact`, without its outer braces. It has the nulls and the empty lists.
+    exact: String,
+    /// Grows with each object. A slot notes it, so that a key that occurs twice is noticed.
+    serial: u64,
+    /// The objects and the places of the keys that have no column.
+    strangers: Vec<(u64, usize, usize)>,
+    /// How many items of lists are objects.
+    pub(super) objects: usize,
+    /// How many records are not tried, and how many after the next failure.
+    pause: (u32, u32),
+}
+
+impl Quoted {
+    pub(super) fn new(key: &str) -> Quoted {
+        let text = crate::shape::document::quoted(key);
+        let (mut head, mut mask) = ([0; 16], [0; 16]);
+        for ((head, mask), byte) in head.iter_mut().zip(&mut mask).zip(text.bytes()) {
+            (*head, *mask) = (byte, u8::MAX);
+        }
+        Quoted { text, head: u128::from_le_bytes(head), mask: u128::from_le_bytes(mask) }
+    }
+
+    #[inline]
+    fn begins(&self, rest: &[u8]) -> bool {
+        match rest.first_chunk() {
+            Some(head) if self.text.len() <= head.len() => {
+                u128::from_le_bytes(*head) & self.mask == self.head
+            }
+            _ => rest.starts_with(self.text.as_bytes()),
+        }
+    }
+}
+
+impl Usual {
+    /// Puts a record into the cells with the number `at`. Returns false, and leaves them as they were, if it is not
+    /// usual.
+    pub(super) fn add(&mut self, root: &mut Node, slot: &mut Slot, at: usize, bytes: &[u8]) -> bool {
+        if let Some(left) = self.pause.0.checked_sub(1) {
+            self.pause.0 = left;
+            return false;
+        }
+        self.exact.clear();
+        self.strangers.clear();
+        self.objects = 0;
+        let mut read = || {
+            let text = str::from_utf8(bytes).ok()?;
+            let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
+            let (end, _) = self.object(text, start + 1, (root, slot), at)?;
+            (next(text, end).is_none() && self.objects <= OBJECTS_MAX).then_some(())
+        };
+        let is_usual = read().is_some();
+        if is_usual {
+            self.pause.1 /= 2;
+        } else {
+            slot.fields.iter_mut().zip(&root.fields).for_each(|(slot, node)| slot.take_back(node, at));
+            self.pause = (self.pause.1, (2 * self.pause.1 + 1).min(PAUSE_MAX));
+        }
+        is_usual
+    }
+
+    /// Returns the cell of `_exact` for the record that was just added.
+    pub(super) fn exact(&self) -> Option<String> {
+        (!self.exact.is_empty()).then(|| ["{", self.exact.trim_end_matches(','), "}"].concat())
+    }
+
+    /// Reads the entries of an object after its brace. Returns where it ends, and whether it has a real value.
+    fn object(
+        &mut self,
+        text: &str,
+        from: usize,
+        (node, slot): (&mut Node, &mut Slot),
+        at: usize,
+    ) -> Option<(usize, bool)> {
+        self.serial += 1;
+        let (serial, mut place, mut has_value, mut start) = (self.serial, 0, false, next(text, from)?.1);
+        loop {
+            // Most records have their keys in the order of the first.
+            let rest = text.as_bytes().get(start..)?;
+            let expected = slot.fields.get(place).filter(|field| field.key.begins(rest));
+            let (key_end, found) = if let Some(field) = expected {
+                (start + field.key.text.len(), Some(place))
+            } else {
+                let key = plain_text(text, start)?;
+                (start + key.len() + 2, slot.places.get(key).copied())
+            };
+            let colon = next(text, key_end).filter(|(byte, _)| *byte == b':')?.1;
+            let (first, value_at) = next(text, colon + 1)?;
+            let end = if let Some(found) = found {
+                let (field, cells) = (node.fields.get_mut(found)?, slot.fields.get_mut(found)?);
+                if std::mem::replace(&mut cells.serial, serial) == serial {
+                    return None;
+                }
+                place = found + 1;
+                if matches!(first, b'n' | b'{' | b'[') {
+                    let before = self.exact.len();
+                    self.exact.extend([cells.key.text.as_str(), ":"]);
+                    let (end, is_real) = self.nested(text, value_at, (field, cells), (at, before))?;
+                    has_value |= is_real;
+                    end
+                } else {
+                    has_value = true;
+                    single(text, value_at, field, cells, at)?
+                }
+            } else {
+                self.stranger(text, (serial, start, key_end), value_at)?
+            };
+            match next(text, end)? {
+                (b',', comma) => start = next(text, comma + 1)?.1,
+                (b'}', brace) => return Some((brace + 1, has_value)),
+                _ => return None,
+            }
+        }
+    }
+
+    /// Reads the value of a key without a column, which has to be null.
+    fn stranger(&mut self, text: &str, stranger: (u64, usize, usize), value_at: usize) -> Option<usize> {
+        let key = text.get(stranger.1..stranger.2)?;
+        let is_same = |(serial, start, end): &(u64, usize, usize)| {
+            *serial == stranger.0 && text.get(*start..*end) == Some(key)
+        };
+        if self.strangers.len() == STRANGERS_MAX || self.strangers.iter().any(is_same) {
+            return None;
+        }
+        self.strangers.push(stranger);
+        self.exact.extend([key, ":null,"]);
+        text.get(value_at..)?.starts_with("null").then_some(value_at + 4)
+    }
+
+    /// Reads null, an object or a list. `_exact` has its key from `before` on, which stays only if the value adds to
+    /// it. Returns where the value ends, and whether it is a real one.
+    fn nested(
+        &mut self,
+        text: &str,
+        start: usize,
+        (node, slot): (&mut Node, &mut Slot),
+        (at, before): (usize, usize),
+    ) -> Option<(usize, bool)> {
+        let first = *text.as_bytes().get(start)?;
+        let void = match (first, node.kind) {
+            (b'n', _) => Some(("null,", text.get(start..)?.starts_with("null").then_some(start + 4)?)),
+            (b'[', Kind::List) => {
+                next(text, start + 1).filter(|(byte, _)| *byte == b']').map(|(_, end)| ("[],", end + 1))
+            }
+            (b'{', Kind::Struct) => None,
+            _ => return None,
+        };
+        if let Some((void, end)) = void {
+            if first == b'[' {
+                slot.put(at, &Cell::Whole(0));
+            }
+            self.exact.push_str(void);
+            return Some((end, false));
+        }
+        self.exact.push('{');
+        let opened = self.exact.len();
+        let end = if first == b'{' {
+            slot.put(at, &Cell::Whole(0));
+            self.object(text, start + 1, (node, slot), at).filter(|(_, has_value)| *has_value)?.0
+        } else {
+            self.list(text, start + 1, (node, slot), at)?
+        };
+        if self.exact.len() == opened {
+            self.exact.truncate(before);
+        } else {
+            self.exact.pop();
+            self.exact.push_str("},");
+        }
+        Some((end, true))
+    }
+
+    /// Reads the items of a list after its bracket. All of them have to be real values.
+    fn list(
+        &mut self,
+        text: &str,
+        mut from: usize,
+        (node, slot): (&mut Node, &mut Slot),
+        at: usize,
+    ) -> Option<usize> {
+        let (item, cells) = (node.fields.first_mut()?, slot.fields.first_mut()?);
+        for number in 0.. {
+            let (first, start) = next(text, from)?;
+            let end = if matches!(first, b'{' | b'[') {
+                let before = self.exact.len();
+                self.exact.extend(["\"", &number.to_string(), "\":"]);
+                self.objects += usize::from(first == b'{');
+                self.nested(text, start, (item, cells), (slot.items + number, before))
+                    .filter(|(_, is_real)| *is_real)?
+                    .0
+            } else {
+                single(text, start, item, cells, slot.items + number)?
+            };
+            match next(text, end)? {
+                (b',', comma) => from = comma + 1,
+                (b']', bracket) => {
+                    slot.put(at, &Cell::Whole(number as i128 + 1));
+                    slot.items += number + 1;
+                    return Some(bracket + 1);
+                }
+                _ => break,
+            }
+        }
+        None
+    }
+}
+
+impl Slot {
+    /// Removes the cells from the number `len` on, with their content.
+    fn take_back(&mut self, node: &Node, mut len: usize) {
+        if node.kind == Kind::List {
+            self.items -= self.cells.sum_from(len);
+            self.cells.keep_first(len);
+            len = self.items;
+        } else {
+            self.cells.keep_first(len);
+        }
+        self.fields.iter_mut().zip(&node.fields).for_each(|(slot, node)| slot.take_back(node, len));
+    }
+}
+
+/// Returns the next byte that is not blank, and its index.
+#[inline]
+fn next(text: &str, mut at: usize) -> Option<(u8, usize)> {
+    loop {
+        let byte = *text.as_bytes().get(at)?;
+        if byte > b' ' || !matches!(byte, b' ' | b'\t' | b'\n' | b'\r') {
+            return Some((byte, at));
+        }
+        at += 1;
+    }
+}
+
+/// Returns the text that begins with the quote at `start`, if it has no escapes.
+#[expect(clippy::inline_always, reason = "each call of it would take as long as most texts")]
+#[inline(always)]
+fn plain_text(text: &str, start: usize) -> Option<&str> {
+    let (b'"', rest) = text.as_bytes().get(start..)?.split_first()? else { return None };
+    let len = special(rest).filter(|len| rest.get(*len) == Some(&b'"'))?;
+    text.get(start + 1..start + 1 + len)
+}
+
+/// Puts a text, a number, true or false into its cell, and returns where it ends.
+#[inline]
+fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
+    match node.kind {
+        Kind::Text if let Some(plain) = plain_text(text, start) => {
+            slot.cells.put_text(at, plain);
+            return Some(start + plain.len() + 2);
+        }
+        Kind::Long | Kind::Double
+            if let Some((end, is_negative, digits, scale)) = short_number(text.as_bytes(), start) =>
+        {
+            if node.kind == Kind::Double {
+                #[expect(clippy::cast_precision_loss, reason = "a short number has less than 53 bits")]
+                let double = digits as f64 / POWERS.get(scale)?;
+                slot.cells.put_number(at, if is_negative { -double } else { double }.to_bits().into());
+                return Some(end);
+            } else if scale == 0 {
+                slot.cells.put_number(at, if is_negative { -i128::from(digits) } else { digits.into() });
+                return Some(end);
+            }
+        }
+        _ => {}
+    }
+    // Any other value could end a twin, or give a column of times its form.
+    if node.has_twin || (matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none()) {
+        return None;
+    }
+    let (value, end) = match plain_text(text, start) {
+        Some(plain) => (Json::Text(Cow::Borrowed(plain)), start + plain.len() + 2),
+        None => Json::single_at(text, start)?,
+    };
+    let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
+    slot.put(at, &cell);
+    Some(end)
+}
+
+/// Reads a number without an exponent and with few digits. Returns its end, its sign, its digits, and how many of
+/// them follow the point.
+#[inline]
+fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)> {
+    let is_negative = *bytes.get(start)? == b'-';
+    let first = start + usize::from(is_negative);
+    let mut digits = 0_u64;
+    let mut read = |mut at: usize| {
+        while let Some(digit) = bytes.get(at).map(|byte| byte.wrapping_sub(b'0')).filter(|digit| *digit < 10)
+        {
+            digits = digits.wrapping_mul(10).wrapping_add(digit.into());
+            at += 1;
+        }
+        at
+    };
+    let point = read(first);
+    let end = if bytes.get(point) == Some(&b'.') {
+        Some(read(point + 1)).filter(|end| *end > point + 1)?
+    } else {
+        point
+    };
+    let (whole, scale) = (point - first, (end - point).saturating_sub(1));
+    let is_sound = whole == 1 || (whole > 1 && bytes.get(first) != Some(&b'0'));
+    let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
+    (is_sound && !has_exponent && whole + scale <= DIGITS_MAX).then_some((end, is_negative, digits, scale))
+}
