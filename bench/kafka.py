@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from confluent_kafka import Producer
 
 from operators import spread
-from serve_kit import free_port, in_turns, running
+from serve_kit import ask, free_port, in_turns, running
 from serve_tables import Engine
 
 RECORDS, RECORD_BYTES = 2_000_000, 128
@@ -41,13 +41,6 @@ def daemon(binary: str) -> Iterator[tuple[int, int, int]]:
         words = [binary, "-q", "serve", home, "--kafka", str(kafka), "--http", str(api), "--s3", str(engines)]
         with running(words, kafka):
             yield kafka, api, engines
-
-
-def ask(connection: http.client.HTTPConnection, method: str, path: str, body: bytes | None = None) -> bytes:
-    connection.request(method, path, body)
-    answer = connection.getresponse()
-    assert answer.status < 300, answer.read()
-    return answer.read()
 
 
 def by_kcat(file: pathlib.Path, kafka: int) -> None:

@@ -14,7 +14,6 @@ import pathlib
 import random
 import shutil
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -24,7 +23,7 @@ import pyarrow.parquet  # type: ignore[import-untyped]
 
 import serve_cold
 import serve_tables
-from serve_kit import ENGINES, Daemons, Figure, free_port, in_turns, ratio, running, timed
+from serve_kit import ENGINES, Daemons, Figure, free_port, in_turns, processor_seconds, ratio, running, stay_on_this_machine, timed
 
 ROWS, GROUPS = 1_000_000, 10
 
@@ -54,16 +53,6 @@ def nginx(home: pathlib.Path, files: pathlib.Path, port: int) -> list[str]:
           server {{ listen 127.0.0.1:{port}; location /data/ {{ alias {files}/; }} }} }}"""
     )
     return [program, "-p", str(home), "-e", f"{home}/error.log", "-c", str(config)]
-
-
-def processor_seconds(pid: int) -> float:
-    """Returns the processor time of a process and its child processes."""
-    children = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    total = 0.0
-    for process in (str(pid), *children):
-        fields = pathlib.Path(f"/proc/{process}/stat").read_text().rsplit(")", 1)[1].split()
-        total += (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    return total
 
 
 def get(connection: http.client.HTTPConnection, first: int, length: int) -> None:
@@ -133,15 +122,6 @@ def measure(ours: int, theirs: int, pids: tuple[int, int], local: pathlib.Path, 
             )
             yield ratio(f"{name} {query} / nginx", found["ours"], found["nginx"], "s")
             yield ratio(f"{name} {query} / local path", found["ours"], found["path"], "s")
-
-
-def stay_on_this_machine() -> None:
-    """Restarts this program in a network with loopback only, because an engine that misreads an address would
-    contact the cloud."""
-    if "LOGHOLD_ALONE" not in os.environ:
-        unshare = ["unshare", "--net"] if os.geteuid() == 0 else ["unshare", "--map-root-user", "--net"]
-        again = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv]
-        os.execvpe("unshare", [*unshare, *again], os.environ | {"LOGHOLD_ALONE": "1"})
 
 
 def main() -> None:

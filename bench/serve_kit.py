@@ -2,12 +2,14 @@
 
 import contextlib
 import dataclasses
+import http.client
 import json
 import os
 import pathlib
 import socket
 import statistics
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -51,6 +53,29 @@ def running(words: list[str], port: int, **variables: str) -> Iterator[int]:
     finally:
         process.terminate()
         process.wait()
+
+
+def processor_seconds(pid: int) -> float:
+    """Returns the processor time of a process and of its children, with those that have ended."""
+    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    children = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK") + sum(processor_seconds(int(child)) for child in children)
+
+
+def stay_on_this_machine() -> None:
+    """Restarts this program in a network with loopback only, because an engine that misreads an address would
+    contact the cloud."""
+    if "LOGHOLD_ALONE" not in os.environ:
+        unshare = ["unshare", "--net"] if os.geteuid() == 0 else ["unshare", "--map-root-user", "--net"]
+        again = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv]
+        os.execvpe("unshare", [*unshare, *again], os.environ | {"LOGHOLD_ALONE": "1"})
+
+
+def ask(connection: http.client.HTTPConnection, method: str, path: str, body: bytes | None = None) -> bytes:
+    connection.request(method, path, body)
+    answer = connection.getresponse()
+    assert answer.status < 300, answer.read()
+    return answer.read()
 
 
 class Forwarder:

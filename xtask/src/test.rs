@@ -143,6 +143,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
     let run = |words: &[&str]| tools::run(Command::new(toolbox.python()).current_dir(root).args(words));
     run(&["-m", "ruff", "check", "--no-cache", "--quiet"])?;
     let typed = [
+        "bench/streams.py",
         "bench/serve.py",
         "bench/operators.py",
         "bench/growth.py",

@@ -1,0 +1,209 @@
+"""Measures the way from an event to a row: the daemon's processor time from HTTP to sealed and merged Parquet, beside
+embedded ClickHouse, DuckDB and PostgreSQL. Also measures its memory, whether sealing keeps up, how soon DuckDB sees a
+row, and how fast it reads the table."""
+
+import argparse
+import contextlib
+import dataclasses
+import functools
+import http.client
+import json
+import pathlib
+import random
+import statistics
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+import streams_rivals as rivals
+from operators import spread
+from serve_kit import ask, free_port, in_turns, processor_seconds, running, stay_on_this_machine
+from serve_tables import Engine
+from streams_rivals import Work
+
+FLAT_EVENTS, NESTED_BYTES, STREAMS = 1_000_000, 170_000_000, 100
+BATCH, LARGE_BATCH = 1_000, 100_000
+# Longer than a burst, so that only its last chunk is cut by age.
+SEAL_AFTER = "4s"
+RECORDS_A_SECOND, LOOK_SECONDS = 100_000, 20
+QUERIES = {
+    "a condition on two columns": "{} WHERE country = 'DE' AND amount > 50",
+    "a search in texts": "{} WHERE page LIKE '%/77%'",
+    "a sum for each user": "(SELECT sum(amount) AS total FROM {} GROUP BY user_id) WHERE total > 0",
+}
+
+
+def flat_event(number: int, dice: random.Random) -> dict[str, object]:
+    """Returns an event of about 170 bytes."""
+    return {
+        "id": number,
+        "time": time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(1_790_000_000 + number // 1000)) + f".{number % 1000:03}Z",
+        "user_id": dice.randrange(100_000),
+        "event": dice.choice(["view", "click", "add_to_cart", "purchase"]),
+        "page": f"/products/{dice.randrange(5000)}/details",
+        "country": dice.choice(["DE", "US", "IN", "BR", "JP", "FR"]),
+        "amount": dice.randrange(10_000) / 100,
+        "session": f"{dice.getrandbits(48):012x}",
+    }
+
+
+def write_flat(path: pathlib.Path) -> None:
+    dice = random.Random(1)
+    path.write_text("".join(json.dumps(flat_event(number, dice), separators=(",", ":")) + "\n" for number in range(FLAT_EVENTS)))
+
+
+@dataclasses.dataclass
+class Daemon:
+    pid: int
+    api: http.client.HTTPConnection
+    engines: int
+
+    def send(self, batches: list[bytes], tables: int = 1) -> None:
+        for number, batch in enumerate(batches):
+            ask(self.api, "POST", f"/v1/streams/t{number % tables}/records", batch)
+
+    def unsealed(self) -> int:
+        return sum(stream["unsealed"] for stream in json.loads(ask(self.api, "GET", "/v1/streams"))["streams"])
+
+    def wait_until_idle(self) -> None:
+        """Waits until all records are sealed, and the daemon has nothing left to merge."""
+        before = -1.0
+        while (now := processor_seconds(self.pid)) - before > 0.02 or self.unsealed():
+            before = now
+            time.sleep(1)
+
+    def peak_mib(self) -> float:
+        """Returns the most memory that it has had, with the pages of files that it has mapped."""
+        lines = pathlib.Path(f"/proc/{self.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmHWM"))
+
+
+@contextlib.contextmanager
+def daemon(binary: str, *more: str) -> Iterator[Daemon]:
+    api, engines = free_port(), free_port()
+    words = [binary, "-q", "serve", "--kafka", "off", "--http", str(api), "--s3", str(engines), *more]
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, running([*words, home], api) as pid:
+        yield Daemon(pid, http.client.HTTPConnection("127.0.0.1", api), engines)
+
+
+def loghold(binary: str, work: Work, memory: list[float]) -> float:
+    batches = work.batches(BATCH)
+    with daemon(binary, "--seal-after", SEAL_AFTER) as served:
+        served.unsealed()
+        began = processor_seconds(served.pid)
+        served.send(batches, work.tables)
+        served.wait_until_idle()
+        memory.append(served.peak_mib())
+        return processor_seconds(served.pid) - began
+
+
+def compare(name: str, binary: str, work: Work, rounds: int) -> None:
+    memory: list[float] = []
+    measures: dict[str, Callable[[], float]] = {
+        "Loghold": lambda: loghold(binary, work, memory),
+        "ClickHouse with the same batches": lambda: rivals.clickhouse(work, BATCH),
+    }
+    if work.tables == 1:
+        measures["ClickHouse with batches of 100,000"] = lambda: rivals.clickhouse(work, LARGE_BATCH)
+        measures["DuckDB's COPY of the whole file"] = lambda: rivals.duckdb(work)
+    if programs := rivals.postgres_folder():
+        measures["PostgreSQL with the same batches"] = functools.partial(rivals.postgres, work, BATCH, programs)
+    else:
+        print("PostgreSQL is left out: apt-get install postgresql")
+    seconds = in_turns(rounds, measures)
+    ours = seconds.pop("Loghold")
+    print(f"{name}: {spread(ours, '.2f')} s of processor time, and {spread(memory, '.0f')} MiB")
+    for rival, theirs in seconds.items():
+        print(f"  {spread([one / other for one, other in zip(ours, theirs, strict=True)], '.2f')}x of {rival}, {spread(theirs, '.2f')} s", flush=True)
+
+
+def burst(binary: str, work: Work) -> None:
+    """Sends the events ten times, as fast as one connection can."""
+    batches, waiting = work.batches(BATCH), []
+    with daemon(binary, "--seal-after", SEAL_AFTER) as served:
+        began = time.monotonic()
+        for _ in range(10):
+            served.send(batches)
+            waiting.append(served.unsealed())
+        rate = 10 * FLAT_EVENTS / (time.monotonic() - began)
+        served.wait_until_idle()
+        print(f"ten times the events: {rate:,.0f} a second, {processor_seconds(served.pid):.1f} s of processor time, and {served.peak_mib():.0f} MiB")
+    print(f"  unsealed after each million: {', '.join(f'{count:,}' for count in waiting)}", flush=True)
+
+
+def freshness(binary: str, work: Work) -> None:
+    """Measures the time from the request with a batch to its last row in DuckDB, while batches keep coming."""
+    batches, sent = work.batches(BATCH), [time.monotonic()]
+    with daemon(binary) as served:
+        served.send(batches[:1])
+        engine, times = Engine(served.engines, 'lh."default".t0'), []
+        engine.ask("true", 1)
+
+        def send() -> None:
+            began = time.monotonic()
+            for number in range(1, LOOK_SECONDS * RECORDS_A_SECOND // BATCH):
+                time.sleep(max(0, began + number * BATCH / RECORDS_A_SECOND - time.monotonic()))
+                sent.append(time.monotonic())
+                served.send([batches[number % len(batches)]])
+
+        sender = threading.Thread(target=send)
+        sender.start()
+        while sender.is_alive():
+            count = len(sent)
+            if count > 1:
+                times.append((engine.ask(f"_record = {count * BATCH}", 1) - sent[count - 1]) * 1000)
+        engine.close()
+    p99 = statistics.quantiles(times, n=100)[98]
+    print(f"append to row in DuckDB at {RECORDS_A_SECOND:,} records a second: {statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99)", flush=True)
+
+
+def queries(binary: str, work: Work, rounds: int) -> None:
+    rivals.duckdb(work)
+    with daemon(binary, "--seal-after", SEAL_AFTER) as served:
+        served.send(work.batches(BATCH))
+        served.wait_until_idle()
+        for name, query in QUERIES.items():
+            sources = {"table": 'lh."default".t0', "file": f"'{work.file.parent}/events.parquet'"}
+            engines = {place: Engine(served.engines, f"(FROM {query.format(source)})") for place, source in sources.items()}
+
+            def milliseconds(engine: Engine) -> float:
+                began = time.monotonic()
+                return (engine.ask("true", 1) - began) * 1000
+
+            times = in_turns(5 * rounds, {place: functools.partial(milliseconds, engine) for place, engine in engines.items()})
+            ratios = [one / other for one, other in zip(times["table"], times["file"], strict=True)]
+            print(f"{name}: {statistics.median(times['table']):.0f} ms, {spread(ratios, '.2f')}x of one local file", flush=True)
+            for engine in engines.values():
+                engine.close()
+
+
+def main() -> None:
+    cases = ["flat", "nested", "many", "burst", "freshness", "queries"]
+    parser = argparse.ArgumentParser(prog="cargo xtask bench streams", description=__doc__)
+    parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--only", nargs="+", choices=cases, default=cases, help="leave the other parts out")
+    parser.add_argument("--nested", type=pathlib.Path, metavar="FILE", help="real events, one on each line, which are repeated to 170 MB")
+    given = parser.parse_args()
+    stay_on_this_machine()
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
+        flat, nested = Work(pathlib.Path(home, "flat.jsonl")), Work(pathlib.Path(home, "nested.jsonl"))
+        write_flat(flat.file)
+        if given.nested:
+            events = given.nested.read_bytes().strip() + b"\n"
+            nested.file.write_bytes(events * max(1, NESTED_BYTES // len(events)))
+        parts: dict[str, Callable[[], None]] = {
+            "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds),
+            "nested": lambda: compare("nested events", given.loghold, nested, given.rounds) if given.nested else print("nested events need --nested FILE"),
+            "many": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
+            "burst": lambda: burst(given.loghold, flat),
+            "freshness": lambda: freshness(given.loghold, flat),
+            "queries": lambda: queries(given.loghold, flat, given.rounds),
+        }
+        for case in given.only:
+            parts[case]()
+
+
+if __name__ == "__main__":
+    main()
