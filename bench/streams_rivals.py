@@ -75,8 +75,8 @@ def duckdb(work: Work) -> float:
 
 
 def postgres_folder() -> pathlib.Path | None:
-    found = [*sorted(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb"), reverse=True), *filter(None, [shutil.which("initdb")])]
-    return pathlib.Path(found[0]).resolve().parent if found else None
+    found = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None) or shutil.which("initdb")
+    return pathlib.Path(found).resolve().parent if found else None
 
 
 def postgres(work: Work, size: int, programs: pathlib.Path) -> float:

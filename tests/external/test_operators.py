@@ -337,7 +337,7 @@ def test_systemd_holds_both_sockets_while_it_is_replaced(served, place):
         daemon.terminate()
         assert daemon.wait(20) == 0
     daemon = subprocess.Popen(["bash", "-c", shell, "bash", *words[:-2]], pass_fds=[first, second], env=hold.environment, stdout=subprocess.DEVNULL)
-    with pytest.raises(urllib.error.HTTPError, match="404"):
+    with pytest.raises(urllib.error.HTTPError, match="403.*no bucket of this name"):
         urllib.request.urlopen(f"http://127.0.0.1:{engines}/here/a", timeout=20)
     daemon.terminate()
     assert daemon.wait(20) == 0
@@ -420,7 +420,7 @@ def test_settings_are_read_anew_while_the_addresses_stay_and_wrong_ones_change_n
     def noted(text):
         until(lambda: text in "".join(serving.running._errors), text)
 
-    assert read("one") == (200, "one") and read("two")[0] == 404
+    assert read("one") == (200, "one") and read("two")[0] == 403
     for wrong, why in (('bucket = "', "line 1"), (f'bucket = ["one={place}/one"]\nkeys = "{place}/keys"\n', "need a restart")):
         say(wrong)
         serving.running.signal(signal.SIGHUP)
