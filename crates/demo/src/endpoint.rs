@@ -32,7 +32,7 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     let (read, fetched) = (show_bytes(object.len() as u64), show_bytes(cache.counters().source_bytes));
     Ok(format!(
         "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nit was replaced in the middle of \
-         the second reading, which named its version and got the rest of it"
+         the second reading, which named its version and got its rest"
     ))
 }
 
