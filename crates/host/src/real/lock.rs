@@ -486,9 +486,11 @@ fn signature() -> String {
 }
 
 fn sign(file: impl AsFd, text: &str) -> rustix::io::Result<()> {
-    // The file is emptied first, so that between the two calls others see no owner instead of a dead one.
-    ftruncate(&file, 0)?;
-    pwrite(&file, text.as_bytes(), 0).map(drop)
+    // Emptying the file first would make ext4 write it to the disk when it is closed, which each commit of a consumer
+    // would pay for. After a failure it is emptied, so that it names no earlier owner.
+    let written = pwrite(&file, text.as_bytes(), 0);
+    ftruncate(&file, written.unwrap_or(0) as u64)?;
+    written.map(drop)
 }
 
 fn text_of(file: impl AsFd) -> Option<String> {
