@@ -5,6 +5,7 @@
 //! request was meant for this machine.
 
 mod host;
+mod one_timer;
 mod server;
 mod socket;
 mod stall;

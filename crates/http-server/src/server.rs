@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::{Either, select};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
@@ -21,6 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use crate::one_timer::OneTimer;
 use crate::socket::Socket;
 use crate::stall::Impatient;
 use crate::times::Times;
@@ -199,15 +203,14 @@ async fn talk<A, F, B>(
     let asked = Notify::new();
     let service = service_fn(|request| {
         asked.notify_one();
-        let (began, answered, times) = (Instant::now(), answer(request), &times);
-        async move {
-            let answer = answered.await;
+        let (began, times) = (Instant::now(), &times);
+        answer(request).map(move |answer| {
             times.note(began.elapsed());
             Ok::<_, Infallible>(answer)
-        }
+        })
     });
     let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
+        .timer(OneTimer::default())
         .header_read_timeout(IDLE_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let mut connection = std::pin::pin!(connection);
@@ -215,9 +218,10 @@ async fn talk<A, F, B>(
         drop(ending.wait_for(|is_ending| *is_ending).await);
         let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
     };
-    tokio::select! {
-        _ended = connection.as_mut() => return,
-        () = may_end => {}
+    // Each request wakes the task several times. In this set, the wait for the end is polled only when it is woken.
+    let mut may_end = FuturesUnordered::from_iter([may_end]);
+    if let Either::Left(_ended) = select(connection.as_mut(), may_end.next()).await {
+        return;
     }
     connection.as_mut().graceful_shutdown();
     // A client that went away needs no answer.
@@ -229,6 +233,22 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_ends_when_it_has_been_idle_for_long_since_its_last_request() {
+        let (mut client, socket) = tokio::io::duplex(4096);
+        let (_sender, ending) = watch::channel(false);
+        let answer = |_| async { Response::new("well".to_owned()) };
+        let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+        for _ in 0..3 {
+            tokio::time::sleep(IDLE_MAX * 2 / 3).await;
+            client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+            assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
+        }
+        let began = Instant::now();
+        tokio::time::timeout(2 * IDLE_MAX, talking).await.unwrap().unwrap();
+        assert_eq!(began.elapsed().as_secs(), IDLE_MAX.as_secs());
+    }
 
     #[tokio::test]
     async fn a_connection_that_was_accepted_before_the_end_gets_its_first_answer() {

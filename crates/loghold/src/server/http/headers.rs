@@ -16,7 +16,8 @@ pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 /// Returns the value of a header that may be given once. It has to be ASCII, and must not be empty.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Problem> {
     let wrong = |what| Problem::invalid(format!("the header {name} {what}"));
-    let mut values = headers.get_all(name).iter();
+    // A request has few headers, so this is quicker than making a key of the name.
+    let mut values = headers.iter().filter(|(given, _)| **given == *name).map(|(_, value)| value);
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(wrong("is given twice"));
@@ -69,7 +70,10 @@ pub(super) fn packing(headers: &HeaderMap) -> Result<Option<Packing>, Problem> {
 /// Fails if a change is to be made only under a condition, or only in part. No path can do that.
 pub(super) fn expect_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
     let conditions = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, CONTENT_RANGE];
-    conditions.iter().try_for_each(|name| expect_none(headers, name.as_str()))
+    headers
+        .keys()
+        .filter(|name| conditions.contains(name))
+        .try_for_each(|name| expect_none(headers, name.as_str()))
 }
 
 /// Fails if a header is given that this path cannot obey.

@@ -87,8 +87,7 @@ impl Http {
         running: watch::Receiver<()>,
     ) {
         let http = self.clone();
-        let answer =
-            move |request| router::answer(http.router.clone(), Arc::clone(&http.api), request, client);
+        let answer = move |request| router::answer(http.router.clone(), &http.api, request, client);
         let end = async {
             tokio::select! {
                 () = end_of(running) => {}

@@ -2,15 +2,17 @@
 //! parameters, the headers and the body.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::routing::{MethodFilter, MethodRouter};
 use data_manager::suggestion::nearest;
-use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, TryFutureExt};
+use futures_util::future::{self, BoxFuture, Either};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::http::request::Parts;
@@ -86,7 +88,7 @@ impl Path {
             // An async block around the answer would have room for it twice, and copy it.
             match read(given) {
                 Ok(parameters) => Box::pin(answer(call, parameters).map_ok(R::response)),
-                Err(problem) => Box::pin(std::future::ready(Err(problem))),
+                Err(problem) => refusal(problem),
             }
         }))
     }
@@ -145,31 +147,39 @@ impl Route {
         Route { texts, ..self }
     }
 
-    async fn answer(self: Arc<Route>, api: Arc<Api>, request: Request) -> Response<Body> {
+    /// The checks come before the future, so that it has no room for the request. Each copy of a future costs time.
+    fn answer(self: &Arc<Route>, api: Arc<Api>, request: Request) -> BoxFuture<'static, Answer> {
         let (head, body) = request.into_parts();
         if !self.is_destructive {
-            return self.try_answer(api, head, body).await.unwrap_or_else(|problem| problem.response());
+            return self.try_answer(api, head, body).unwrap_or_else(refusal);
         }
+        let (route, said) = (Arc::clone(self), format!("{} {}", head.method, head.uri));
         // In a task of its own, so that the line is written even if the client goes away.
         let answer = tokio::spawn(async move {
-            let (said, notes) = (format!("{} {}", head.method, head.uri), api.daemon.notes());
-            let answer = self.try_answer(api, head, body).await;
+            let notes = api.daemon.notes();
+            let answer = route.try_answer(api, head, body).unwrap_or_else(refusal).await;
             let outcome = answer
                 .as_ref()
                 .map_or_else(|problem| format!("refused ({})", problem.code), |_| "done".to_owned());
             notes.tell(&format!("{said}: {outcome}"));
             answer
         });
-        let answer = answer.await.unwrap_or_else(|_| Err(streams::Error::Interrupted.into()));
-        answer.unwrap_or_else(|problem| problem.response())
+        Box::pin(answer.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))
     }
 
-    async fn try_answer(&self, api: Arc<Api>, mut head: Parts, mut body: Body) -> Answer {
+    fn try_answer(
+        self: &Arc<Route>,
+        api: Arc<Api>,
+        mut head: Parts,
+        mut body: Body,
+    ) -> Result<BoxFuture<'static, Answer>, Problem> {
         let Caller(client, scopes) =
             head.extensions.get().copied().unwrap_or(Caller(Client::Anybody, Scopes::default()));
-        let mut given = self.given(head.uri.query().unwrap_or_default())?;
+        let mut given = head.uri.query().map_or_else(|| Ok(Map::new()), |query| self.given(query))?;
         if self.path.contains('{') {
-            let named = RawPathParams::from_request_parts(&mut head, &()).await.map_err(|_| not_utf8())?;
+            // This extractor waits for nothing.
+            let named = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
+            let named = named.and_then(Result::ok).ok_or_else(not_utf8)?;
             given.extend(named.iter().map(|(name, value)| (name.to_owned(), value.into())));
         }
         let mut call = Call {
@@ -187,15 +197,21 @@ impl Route {
         if self.body.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
-        expect_empty(body).await?;
         let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| self.method == Method::GET);
         let is_allowed =
             tokens.zip(self.scope).and_then(|(tokens, scope)| tokens.watch(&call.headers, scope));
-        let answer = (self.run)(call, given).await?;
-        Ok(match is_allowed.filter(|_| answer.body().size_hint().exact().is_none()) {
-            Some(is_allowed) => answer.map(|body| while_allowed(body, is_allowed)),
-            None => answer,
-        })
+        if body.is_end_stream() && is_allowed.is_none() {
+            return Ok((self.run)(call, given));
+        }
+        let route = Arc::clone(self);
+        Ok(Box::pin(async move {
+            expect_empty(body).await?;
+            let answer = (route.run)(call, given).await?;
+            Ok(match is_allowed.filter(|_| answer.body().size_hint().exact().is_none()) {
+                Some(is_allowed) => answer.map(|body| while_allowed(body, is_allowed)),
+                None => answer,
+            })
+        }))
     }
 
     /// Returns the texts of the parameters in a query. Those that may be repeated are arrays.
@@ -257,6 +273,10 @@ fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> 
     Body::from_stream(body.into_data_stream().map(checked))
 }
 
+fn refusal(problem: Problem) -> BoxFuture<'static, Answer> {
+    Box::pin(std::future::ready(Err(problem)))
+}
+
 fn not_utf8() -> Problem {
     Problem::invalid("the address is not UTF-8")
 }
@@ -269,6 +289,27 @@ fn read<P: DeserializeOwned>(given: Map<String, Value>) -> Result<P, Problem> {
             None => format!("{} is {said}", name.unwrap_or_default()),
         })
     })
+}
+
+/// A route as axum calls it. A handler would put its future into one more box.
+#[derive(Clone)]
+struct Endpoint(Arc<(Arc<Route>, Arc<Api>)>);
+
+impl Service<Request> for Endpoint {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = future::Map<BoxFuture<'static, Answer>, fn(Answer) -> Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let (route, api) = &*self.0;
+        route
+            .answer(Arc::clone(api), request)
+            .map(|answer| Ok(answer.unwrap_or_else(|problem| problem.response())))
+    }
 }
 
 /// Returns the router for these routes.
@@ -291,8 +332,7 @@ pub(super) fn of(routes: Vec<Route>, api: &Arc<Api>) -> Router {
         };
         let methods = routes.into_iter().fold(MethodRouter::new().fallback(other), |methods, route| {
             let filter = MethodFilter::try_from(route.method.clone()).unwrap_or(MethodFilter::GET);
-            let (route, api) = (Arc::new(route), Arc::clone(api));
-            methods.on(filter, move |request: Request| Arc::clone(&route).answer(Arc::clone(&api), request))
+            methods.on_service(filter, Endpoint(Arc::new((Arc::new(route), Arc::clone(api)))))
         });
         router.route(path, methods)
     });
@@ -305,24 +345,25 @@ fn no_method(methods: &str, path: &str, method: &Method) -> Problem {
 }
 
 /// Answers a request at one of the sockets.
-pub(super) async fn answer(
+pub(super) fn answer(
     mut router: Router,
-    api: Arc<Api>,
+    api: &Api,
     mut request: Request<Incoming>,
     client: Client,
-) -> Response<Body> {
-    let mut answer = match admit(&api, &request, client) {
+) -> impl Future<Output = Response<Body>> + use<> {
+    let answer = match admit(api, &request, client) {
         Ok(Ok(caller)) => {
             request.extensions_mut().insert(caller);
-            let Ok(answer) = router.call(request).await;
-            answer
+            Either::Left(router.call(request))
         }
-        Ok(Err(file)) => file,
-        Err(problem) => problem.response(),
+        Ok(Err(file)) => Either::Right(future::ok(file)),
+        Err(problem) => Either::Right(future::ok(problem.response())),
     };
-    let fixed = [(CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    answer.headers_mut().extend(fixed.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    answer
+    answer.map(|Ok(mut answer)| {
+        answer.headers_mut().insert(CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
+        answer.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+        answer
+    })
 }
 
 /// Finds out who sends a request. For a file of the page it returns the file, which needs no route.
