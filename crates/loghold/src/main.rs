@@ -50,6 +50,7 @@ use crate::exit::Outcome;
 
 fn main() -> ExitCode {
     host::survive_size_limit();
+    host::share_arenas();
     match run().map_err(size_limit::explained) {
         Ok(code) => code,
         Err(failure) => {

@@ -132,6 +132,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the running verifications, whose waits end when the hold is closed",
     },
     Allowed {
+        file: "crates/host/src/arenas.rs",
+        kinds: &[Unsafe],
+        reason: "the one call that limits the arenas of the allocator",
+    },
+    Allowed {
         file: "crates/host/src/size_limit.rs",
         kinds: &[Unsafe],
         reason: "a handler for SIGXFSZ that does nothing",
