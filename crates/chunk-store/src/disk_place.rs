@@ -6,10 +6,13 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use host::{Disk, Kind, if_there, is_unpublished, locked};
+use host::{Disk, File, Kind, if_there, is_unpublished, locked};
 
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
+
+/// How much of a file is in memory while it is read piece by piece. It fits into a processor's cache.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// A directory of a disk.
 #[derive(Debug)]
@@ -55,18 +58,14 @@ impl DiskPlace {
         Ok(&self.disk)
     }
 
-    /// Reads a part of a file. `part` chooses it by the length of the file.
-    fn read(
-        &self,
-        name: &str,
-        part: impl FnOnce(u64) -> Result<Range<u64>, Error>,
-    ) -> Result<Option<Bytes>, Error> {
+    /// Returns a file with its length.
+    fn open(&self, name: &str, bytes_max: u64) -> Result<Option<(File, u64)>, Error> {
         let opened = if_there(self.there().open_file(Path::new(name)));
         let Some(file) = opened.map_err(|error| failed(&error))? else { return Ok(None) };
-        let part = part(file.len().map_err(|error| failed(&error))?)?;
-        let mut bytes = vec![0; usize::try_from(part.end.saturating_sub(part.start)).unwrap_or(usize::MAX)];
-        file.read_exact_at(&mut bytes, part.start).map_err(|error| failed(&error))?;
-        Ok(Some(bytes.into()))
+        match file.len().map_err(|error| failed(&error))? {
+            len if len <= bytes_max => Ok(Some((file, len))),
+            len => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
+        }
     }
 
     /// Syncs the directory after another writer was first. Its file name may not be durable yet, and what is
@@ -84,6 +83,24 @@ impl Place for DiskPlace {
         self.prepare(path).and_then(|disk| disk.publish_file(path, &bytes)).map_err(|error| failed(&error))
     }
 
+    fn put_pieces(
+        &self,
+        name: &str,
+        pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
+    ) -> Result<(), Error> {
+        let write = |file: &File| {
+            let mut offset = 0;
+            for piece in pieces {
+                let piece = piece?;
+                file.write_all_at(&piece, offset)?;
+                offset += piece.len() as u64;
+            }
+            Ok(())
+        };
+        let path = Path::new(name);
+        self.prepare(path).and_then(|disk| disk.publish_written(path, write)).map_err(|error| failed(&error))
+    }
+
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         let path = Path::new(name);
         // `publish_new` decides. The check before it only saves writing the file.
@@ -98,17 +115,22 @@ impl Place for DiskPlace {
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
-        self.read(name, |len| {
-            let is_long = || Error::damaged(name, format!("{len} bytes are more than {bytes_max}"));
-            (len <= bytes_max).then_some(0..len).ok_or_else(is_long)
-        })
+        self.open(name, bytes_max)?.map(|(file, len)| read(&file, 0..len)).transpose()
+    }
+
+    fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        let Some((file, len)) = self.open(name, bytes_max)? else { return Ok(false) };
+        for start in (0..len).step_by(PIECE_BYTES) {
+            take(&read(&file, start..len.min(start + PIECE_BYTES as u64))?);
+        }
+        Ok(true)
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
-        self.read(name, |len| {
-            let is_there = part.end <= len;
-            is_there.then_some(part).ok_or_else(|| Error::damaged(name, "it is shorter than it was"))
-        })
+        match self.open(name, u64::MAX)? {
+            Some((_, len)) if len < part.end => Err(Error::damaged(name, "it is shorter than it was")),
+            opened => opened.map(|(file, _)| read(&file, part)).transpose(),
+        }
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
@@ -150,6 +172,12 @@ impl Place for DiskPlace {
         });
         removed.map(drop).map_err(|error| failed(&error))
     }
+}
+
+fn read(file: &File, part: Range<u64>) -> Result<Bytes, Error> {
+    let mut bytes = vec![0; usize::try_from(part.end.saturating_sub(part.start)).unwrap_or(usize::MAX)];
+    file.read_exact_at(&mut bytes, part.start).map_err(|error| failed(&error))?;
+    Ok(bytes.into())
 }
 
 fn failed(error: &io::Error) -> Error {

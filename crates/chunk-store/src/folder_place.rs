@@ -1,5 +1,6 @@
 //! `FolderPlace`: a folder of another place. A thousand stores share one client, or one handle of a directory.
 
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,12 +27,24 @@ impl Place for FolderPlace {
         self.whole.put(&self.name(name), bytes)
     }
 
+    fn put_pieces(
+        &self,
+        name: &str,
+        pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
+    ) -> Result<(), Error> {
+        self.whole.put_pieces(&self.name(name), pieces)
+    }
+
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         self.whole.put_new(&self.name(name), bytes)
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
         self.whole.get(&self.name(name), bytes_max)
+    }
+
+    fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        self.whole.get_pieces(&self.name(name), bytes_max, take)
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {

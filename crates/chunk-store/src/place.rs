@@ -1,8 +1,8 @@
 //! `Place`: the operations that sealing needs of the storage below it.
 
-use std::fmt;
 use std::ops::Range;
 use std::time::SystemTime;
+use std::{fmt, io};
 
 use bytes::Bytes;
 
@@ -65,6 +65,24 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`].
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error>;
 
+    /// Like [`Place::put`], for an object that comes piece by piece. A place that can write it in the same way needs
+    /// no memory for the whole.
+    ///
+    /// # Errors
+    /// [`Error::Store`], also if a piece cannot be read.
+    fn put_pieces(
+        &self,
+        name: &str,
+        pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
+    ) -> Result<(), Error> {
+        let mut whole = Vec::new();
+        for piece in pieces {
+            let unread = |error| Error::Store { what: format!("write {name}: {error}"), is_transient: true };
+            whole.extend_from_slice(&piece.map_err(unread)?);
+        }
+        self.put(name, whole.into())
+    }
+
     /// Writes an object, unless one of this name exists. Of several writers exactly one succeeds, and nobody
     /// replaces its object.
     ///
@@ -77,6 +95,14 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] when it is longer than `bytes_max`.
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error>;
+
+    /// Like [`Place::get`], but hands the object over piece by piece. Returns whether it exists.
+    ///
+    /// # Errors
+    /// Those of [`Place::get`].
+    fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some())
+    }
 
     /// Reads a part of an object; `None` if the object does not exist.
     ///

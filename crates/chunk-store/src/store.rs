@@ -14,7 +14,7 @@ use crate::disk_place::DiskPlace;
 use crate::epoch::Epoch;
 use crate::error::Error;
 use crate::folder_place::FolderPlace;
-use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, digest_of, manifest_name};
+use crate::manifest::{FileEntry, MANIFEST_BYTES_MAX, Manifest, digest_of, manifest_name};
 use crate::place::{Copies, Created, Nowhere, Place};
 use crate::remote_place::RemotePlace;
 
@@ -199,25 +199,14 @@ impl Store {
     /// [`Error::Damaged`] when the file is missing or differs from what was sealed; [`Error::Store`].
     pub fn read_file(&self, chunk: &Manifest, file: &str) -> Result<Bytes, Error> {
         let name = chunk.object_name(file);
-        let damaged = |what: String| Error::damaged(name.clone(), what);
         let entry =
-            chunk.files.get(file).ok_or_else(|| damaged("the manifest has no such file".to_owned()))?;
-        let is_as_sealed =
-            |bytes: &Bytes| bytes.len() as u64 == entry.bytes && digest_of(bytes) == entry.blake3;
-        let copy = self.copies.as_ref().and_then(|copies| copies.find(chunk, file, entry.bytes));
-        if let Some(copy) = copy.filter(is_as_sealed) {
+            chunk.files.get(file).ok_or_else(|| Error::damaged(&name, "the manifest has no such file"))?;
+        if let Some(copy) = self.copy_of(chunk, file, entry) {
             return Ok(copy);
         }
-        let bytes =
-            self.place().get(&name, entry.bytes)?.ok_or_else(|| damaged("it is not there".to_owned()))?;
-        if !is_as_sealed(&bytes) {
-            let (len, found) = (bytes.len(), digest_of(&bytes));
-            let wanted = format!("{} bytes with {}", entry.bytes, entry.blake3);
-            return Err(damaged(format!(
-                "it has {len} bytes with the BLAKE3 {found}, and should have {wanted}"
-            )));
-        }
-        Ok(bytes)
+        let bytes = self.place().get(&name, entry.bytes)?;
+        expect_as_sealed(&name, entry, bytes.as_ref().map(|bytes| (bytes.len() as u64, digest_of(bytes))))?;
+        Ok(bytes.unwrap_or_default())
     }
 
     /// Reads all files of a chunk, and checks them.
@@ -225,7 +214,23 @@ impl Store {
     /// # Errors
     /// Those of [`Store::read_file`].
     pub fn verify(&self, chunk: &Manifest) -> Result<(), Error> {
-        chunk.files.keys().try_for_each(|file| self.read_file(chunk, file).map(drop))
+        for (file, entry) in &chunk.files {
+            if self.copy_of(chunk, file, entry).is_none() {
+                let (name, mut hasher) = (chunk.object_name(file), blake3::Hasher::new());
+                let is_there = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
+                    hasher.update(piece);
+                })?;
+                let found = is_there.then(|| (hasher.count(), hasher.finalize().to_string()));
+                expect_as_sealed(&name, entry, found)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a copy of a file, if there is one that is as it was sealed.
+    fn copy_of(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Option<Bytes> {
+        let copy = self.copies.as_ref()?.find(chunk, file, entry.bytes);
+        copy.filter(|bytes| bytes.len() as u64 == entry.bytes && digest_of(bytes) == entry.blake3)
     }
 
     /// Returns the storage of the objects.
@@ -320,6 +325,19 @@ impl Store {
         }
         Ok(winners.len())
     }
+}
+
+/// Compares the length and the digest of a file with its manifest. A missing file has neither.
+fn expect_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
+    let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is not there"))?;
+    if (len, &digest) == (entry.bytes, &entry.blake3) {
+        return Ok(());
+    }
+    let wanted = format!("{} bytes with {}", entry.bytes, entry.blake3);
+    Err(Error::damaged(
+        name,
+        format!("it has {len} bytes with the BLAKE3 {digest}, and should have {wanted}"),
+    ))
 }
 
 /// Returns the content that one writer writes.

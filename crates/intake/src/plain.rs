@@ -7,10 +7,6 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     // One bit for each open bracket, which is set for an object, below a bit that marks the top.
     let (mut open, mut at) = (1_u64, 0);
     let blank = |at: usize| at + usize::from(bytes.get(at) == Some(&b' '));
-    let key = |at: usize| {
-        let end = text_end(bytes, at).filter(|_| bytes.get(at) == Some(&b'"'))?;
-        (*bytes.get(end)? == b':').then(|| blank(end + 1))
-    };
     let word = |at: usize, word: &[u8]| bytes.get(at..)?.starts_with(word).then_some(at + word.len());
     if *bytes.first()? != b'{' {
         return None;
@@ -22,7 +18,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
             b'[' if *bytes.get(at + 1)? == b']' => at + 2,
             opener @ (b'{' | b'[') => {
                 open = open.checked_mul(2)? | u64::from(opener == b'{');
-                at = if opener == b'{' { key(at + 1)? } else { at + 1 };
+                at = if opener == b'{' { blank(key_end(bytes, at + 1)?) } else { at + 1 };
                 continue;
             }
             b't' => word(at, b"true")?,
@@ -33,13 +29,21 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
         loop {
             match (open & 1 == 1, bytes.get(at)) {
                 _ if open == 1 => return Some(at),
-                (true, Some(b',')) => break at = key(blank(at + 1))?,
+                (true, Some(b',')) => break at = blank(key_end(bytes, blank(at + 1))?),
                 (false, Some(b',')) => break at = blank(at + 1),
                 (true, Some(b'}')) | (false, Some(b']')) => (open, at) = (open / 2, at + 1),
                 _ => return None,
             }
         }
     }
+}
+
+/// Returns the index after the key that begins at `start`, and its colon.
+#[expect(clippy::inline_always, reason = "each call of it would take as long as most keys")]
+#[inline(always)]
+fn key_end(bytes: &[u8], start: usize) -> Option<usize> {
+    let end = text_end(bytes, start)?;
+    (*bytes.get(start)? == b'"' && *bytes.get(end)? == b':').then_some(end + 1)
 }
 
 /// Returns the index after the text that begins at `start`. Examines eight bytes at a time, so a text at the very end

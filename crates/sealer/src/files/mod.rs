@@ -1,7 +1,10 @@
 //! The Parquet files of a chunk, and the numbers of their columns.
 
 pub(crate) mod field_ids;
+pub(crate) mod front;
+pub(crate) mod joining;
 pub(crate) mod parquet_file;
+mod properties;
 pub(crate) mod ranges;
 pub(crate) mod removed;
 pub(crate) mod scratch;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use host::Disk;
 
-/// Room for the files of unsealed records, and for the descriptions of tables. Nothing in it outlives the
-/// process. Cloning is cheap, and all clones share one budget.
+/// Room for the files of unsealed records, for the descriptions of tables, and for merged files until they are
+/// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one budget.
 #[derive(Clone, Debug)]
 pub struct Scratch(Arc<Room>);
 
@@ -76,6 +76,11 @@ impl Scratch {
         self.0.disk_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns how much room its disk has, or 0.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.0.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
+    }
+
     /// Returns whether the memory is beyond its budget, which only happens without a disk.
     pub(crate) fn is_overfull(&self) -> bool {
         self.0.disk.is_none() && self.memory_bytes() > self.0.memory_bytes_max
@@ -84,12 +89,19 @@ impl Scratch {
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
         let (room, len) = (Arc::clone(&self.0), bytes.len() as u64);
         let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
-        let Some(disk) = self.0.disk.as_ref().filter(|_| !fits) else {
+        if fits || room.disk.is_none() {
             // The caller's buffer may be much larger than its content, and the budget would not notice.
             let content = Content::InMemory(Bytes::copy_from_slice(bytes));
             return Ok(Blob(Arc::new(Stored { room, len, content })));
-        };
+        }
         room.memory_bytes.fetch_sub(len, Ordering::Relaxed);
+        self.keep_on_disk(bytes)
+    }
+
+    /// Fails if there is no disk.
+    pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
+        let (room, len) = (Arc::clone(&self.0), bytes.len() as u64);
+        let disk = self.0.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         room.disk_bytes.fetch_add(len, Ordering::Relaxed);
         let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
         // It exists before the write, so that a file that fails halfway is removed.

@@ -74,7 +74,7 @@ impl Shaped {
             let mut filling =
                 Filling { file: &self.file, rows, schema, is_final, encoder: None, is_stale: false };
             let result = feed(&mut filling)?;
-            filling.hand_over()?;
+            filling.hand_over(true)?;
             let shape = filling.rows.into_shape();
             schema = Some(shape.file_schema());
             if let Some(encoder) = filling.encoder.filter(|_| filling.schema == schema) {
@@ -100,10 +100,10 @@ pub(crate) struct Filling<'a> {
 impl Filling<'_> {
     pub(crate) fn add(&mut self, record: RecordRef<'_>) -> Result<(), Error> {
         self.rows.add(record);
-        if self.rows.is_full() { self.hand_over() } else { Ok(()) }
+        if self.rows.is_full() { self.hand_over(false) } else { Ok(()) }
     }
 
-    fn hand_over(&mut self) -> Result<(), Error> {
+    fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
         let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
         let rows = self.rows.take().map_err(unmade)?;
         let schema = self.schema.get_or_insert_with(|| rows.schema());
@@ -112,8 +112,9 @@ impl Filling<'_> {
             self.encoder = None;
             return Ok(());
         }
-        let encoder =
-            self.encoder.get_or_insert_with(|| Encoder::of_shape(self.file, SchemaRef::clone(schema)));
+        let encoder = self
+            .encoder
+            .get_or_insert_with(|| Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last));
         encoder.add(&conform(&rows, schema).map_err(unmade)?)
     }
 }

@@ -65,7 +65,7 @@ pub fn compact_each(
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
                 let summary = Appended::default().of_merge(&chain, &run.chunks)?;
-                report(match run.rewrite(plan, &mut chain, Without::Nothing, summary)? {
+                report(match run.rewrite((plan, None), &mut chain, Without::Nothing, summary)? {
                     Rewritten::As(manifest) => Compacted::Merged(manifest),
                     _ => Compacted::Overtaken(first.first_block..=last.last_block),
                 });

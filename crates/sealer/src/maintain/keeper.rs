@@ -6,6 +6,7 @@ use std::time::Duration;
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
 use host::Clock;
 
+use crate::files::scratch::Scratch;
 use crate::files::shaped::{generation, is_pin_under_way};
 use crate::maintain::appended::Appended;
 use crate::maintain::expiry::Expirer;
@@ -45,6 +46,7 @@ pub struct Keeper {
     upkeep: Upkeep,
     chain: ManifestChain,
     clock: Clock,
+    scratch: Option<Scratch>,
     /// Whether the store was found to have the plan's dataset, and all its manifests.
     is_checked: bool,
     graces: Graces,
@@ -85,9 +87,28 @@ pub struct Erased {
 impl Keeper {
     /// Returns the keeper of a plan's store. Nothing is read yet.
     pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
-        let (is_checked, graces, expirer, expired_at, appended, apart, pin) = Default::default();
+        let (scratch, is_checked, graces, expirer, expired_at, appended, apart, pin) = Default::default();
         let (chain, clock) = (ManifestChain::of(store), clock.clone());
-        Keeper { plan, upkeep, chain, clock, is_checked, graces, expirer, expired_at, appended, apart, pin }
+        Keeper {
+            plan,
+            upkeep,
+            chain,
+            clock,
+            scratch,
+            is_checked,
+            graces,
+            expirer,
+            expired_at,
+            appended,
+            apart,
+            pin,
+        }
+    }
+
+    /// Lets the merged file of a table that shapes itself grow on the disk of this room, and not in memory.
+    #[must_use]
+    pub fn with_scratch(self, scratch: &Scratch) -> Keeper {
+        Keeper { scratch: Some(scratch.clone()), ..self }
     }
 
     /// Takes another grace, or other bounds.
@@ -144,7 +165,8 @@ impl Keeper {
     fn guarded<T>(&mut self, work: impl FnOnce(&mut Keeper) -> Result<T, Error>) -> Result<T, Error> {
         let done = self.catch_up().and_then(|()| work(self));
         if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
-            *self = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
+            let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
+            *self = Keeper { scratch: self.scratch.take(), ..new };
         }
         done
     }
@@ -301,10 +323,17 @@ impl Keeper {
         let summary = self.appended.of_merge(chain, &run.chunks)?;
         let summary =
             summary.map(|own| Summary { tier: if merge.is_last { LAST_TIER } else { own.tier }, ..own });
-        Ok(Some(match run.rewrite(&self.plan, &mut self.chain, Without::Nothing, summary)? {
-            Rewritten::As(merged) => Some(*merged),
-            Rewritten::Needless | Rewritten::Overtaken => None,
-        }))
+        Ok(Some(
+            match run.rewrite(
+                (&self.plan, self.scratch.as_ref()),
+                &mut self.chain,
+                Without::Nothing,
+                summary,
+            )? {
+                Rewritten::As(merged) => Some(*merged),
+                Rewritten::Needless | Rewritten::Overtaken => None,
+            },
+        ))
     }
 
     fn try_erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
@@ -332,7 +361,7 @@ impl Keeper {
         let (rows, chunks) = (rows_in([&chunk]), vec![chunk]);
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
-        Ok(match run.rewrite(&self.plan, &mut self.chain, without, summary)? {
+        Ok(match run.rewrite((&self.plan, self.scratch.as_ref()), &mut self.chain, without, summary)? {
             Rewritten::As(left) => Some(rows - rows_in([&*left])),
             Rewritten::Needless => Some(0),
             Rewritten::Overtaken => None,

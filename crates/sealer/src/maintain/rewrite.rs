@@ -9,13 +9,15 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Int64Type, UInt64Type};
 use arrow_array::{ArrayRef, BooleanArray, RecordBatch, new_null_array};
 use arrow_schema::{ArrowError, Field, Schema, SchemaRef};
-use arrow_select::concat::concat_batches;
 use arrow_select::filter::filter_record_batch;
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::front::Front;
+use crate::files::joining::join_batches;
 use crate::files::parquet_file::{self, Encoder, PORTION_BYTES, PORTION_ROWS, unread};
 use crate::files::removed::unless_removed;
+use crate::files::scratch::Scratch;
 use crate::files::shaped::{Shaped, generation};
 use crate::plan::{Plan, TRANSID};
 use crate::rows::tables::Filled;
@@ -102,7 +104,7 @@ impl Run {
     /// Makes the new chunk, and publishes it. The summary gets its ranges here.
     pub(crate) fn rewrite(
         &self,
-        plan: &Plan,
+        (plan, scratch): (&Plan, Option<&Scratch>),
         chain: &mut ManifestChain,
         without: Without<'_>,
         summary: Option<Summary>,
@@ -116,10 +118,10 @@ impl Run {
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
         let mut sieve = Sieve { without, left_out: 0 };
         let files = match generation(last) {
-            Some(_) => self.encode_shaped(chain, &mut sieve, &mut manifest),
-            None => self.encode(chain, &mut sieve, &mut manifest),
+            Some(_) => self.encode_shaped(chain, &mut sieve, &mut manifest, Front::new(scratch.cloned())),
+            None => self.encode(chain, &mut sieve, &mut manifest).map(|files| (Front::default(), files)),
         };
-        let files = match files {
+        let (front, files) = match files {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
                 return Ok(Rewritten::Overtaken);
             }
@@ -132,7 +134,8 @@ impl Run {
         // In SQD's layout the new chunk gets the top directory of the first one.
         let top = first.path.split('/').next().and_then(|top| top.parse().ok()).unwrap_or(first_block);
         set_id_and_path(plan, &mut manifest, top)?;
-        let published = Draft::new(manifest, files, summary).replace(plan, chain, &self.chunks)?;
+        let published =
+            Draft::new(manifest, files, summary).with_front(front).replace(plan, chain, &self.chunks)?;
         Ok(published.map_or(Rewritten::Overtaken, |manifest| Rewritten::As(Box::new(manifest))))
     }
 
@@ -142,16 +145,17 @@ impl Run {
         chain: &ManifestChain,
         sieve: &mut Sieve<'_>,
         manifest: &mut Manifest,
-    ) -> Result<Files, Error> {
+        front: Front,
+    ) -> Result<(Front, Files), Error> {
         let shaped = Shaped::of(chain.store(), manifest)?;
         let shaped = shaped
             .ok_or_else(|| Error::damaged(&manifest.path, "it has a shape, and a manifest of version 1"))?;
         let (file, schema) = (&shaped.file, shaped.shape.file_schema());
-        let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema));
+        let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);
         // The first rows decide how the columns are written, so those of small chunks are added together.
         let (mut waiting, mut size) = (Vec::new(), (0, 0));
         let mut hand_over = |waiting: Vec<RecordBatch>| {
-            encoder.add(&concat_batches(&schema, &waiting).map_err(|error| unread(file, error))?)
+            encoder.add(&join_batches(&schema, &waiting).map_err(|error| unread(file, error))?)
         };
         for chunk in &self.chunks {
             for rows in parquet_file::reader(file, chain.store().read_file(chunk, file)?)? {
@@ -166,7 +170,9 @@ impl Run {
             }
         }
         hand_over(waiting)?;
-        Ok(with_shape(manifest, encoder.finish()?, &shaped))
+        let (front, rest) = encoder.finish_after_front()?;
+        let files = with_shape(manifest, &front, rest, &shaped);
+        Ok((front, files))
     }
 
     /// Encodes the rows of all chunks by file. Each file has all columns that it has in any of the chunks.

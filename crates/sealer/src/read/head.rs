@@ -32,6 +32,11 @@ const RECORD_BYTES: u64 = 32;
 /// each merge makes a record's part four times as large.
 const MERGED_MIN: usize = 8;
 
+/// With more parts than the first number, a query waits for a merge of up to so many bytes. With more than the second,
+/// it waits for any merge, because then nobody else seems to merge.
+const PARTS_MAX: [usize; 2] = [64, 256];
+const AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+
 /// What all parts are made with. It changes when the chain of manifests does.
 #[derive(Debug)]
 pub(crate) struct Ground {
@@ -58,7 +63,7 @@ pub(crate) struct Part {
 }
 
 /// The parts in order. They begin after the last sealed record, and have no gaps.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Head {
     pub(crate) ground: Arc<Ground>,
     pub(crate) parts: Vec<Arc<Part>>,
@@ -69,7 +74,7 @@ pub(crate) struct Head {
 
 impl Head {
     /// Returns a head after a chunk. It uses the parts of an earlier head of the same log where it can.
-    pub(crate) fn new(ground: Ground, before: Option<Head>) -> Head {
+    pub(crate) fn new(ground: Arc<Ground>, before: Option<Head>) -> Head {
         let (parts, mut earlier) = (Vec::new(), Vec::new());
         let is_alike = |old: &Head| {
             let old = &old.ground;
@@ -78,12 +83,32 @@ impl Head {
         };
         if let Some(old) = before.filter(is_alike) {
             if old.ground.resume == ground.resume {
-                return Head { ground: Arc::new(ground), ..old };
+                return Head { ground, ..old };
             }
             earlier = [old.parts, old.earlier].concat();
             earlier.retain(|part| part.first > ground.resume.in_log);
         }
-        Head { ground: Arc::new(ground), parts, earlier }
+        Head { ground, parts, earlier }
+    }
+
+    /// Makes the rest of the part in which a new chunk ends, as the first part after that chunk. Queries can go on with
+    /// this head meanwhile. Returns nothing if no part was cut, or if it fails: the next query makes it then.
+    pub(crate) fn bridge(self, ground: &Arc<Ground>, log: &Reader, scratch: &Scratch) -> Option<Arc<Part>> {
+        let end = self.parts.last()?.last.id;
+        let mut newer = Head::new(Arc::clone(ground), Some(self));
+        if !newer.parts.is_empty() || newer.next() > end {
+            return None;
+        }
+        newer.grow(log, end, scratch).ok()?;
+        newer.parts.into_iter().next()
+    }
+
+    /// Takes a [bridge](Head::bridge) to its ground.
+    pub(crate) fn begin_with(&mut self, bridge: Arc<Part>) {
+        if self.parts.is_empty() {
+            self.earlier.retain(|part| part.first > bridge.last.id);
+            self.push(bridge);
+        }
     }
 
     /// Returns the first record that is in no part.
@@ -104,21 +129,33 @@ impl Head {
         let (last, bytes) = measure(log, first, last)?;
         let part = self.ground.make(log, (first, walk), (last, bytes), scratch)?;
         self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
-        if let Some(next) = self.earlier.first().filter(|next| next.first == last.next()) {
-            let fits = next.walk_before.as_ref() == Some(&part.walk);
-            let earlier = std::mem::take(&mut self.earlier);
-            self.parts.push(Arc::new(part));
-            self.parts.extend(earlier.into_iter().filter(|_| fits));
-        } else {
-            self.parts.push(Arc::new(part));
-        }
+        self.push(Arc::new(part));
         Ok(())
+    }
+
+    /// Adds a part, and the earlier ones if they continue it.
+    fn push(&mut self, part: Arc<Part>) {
+        let next = self.earlier.first().filter(|next| next.first == part.last.id.next());
+        let fits = next.map(|next| next.walk_before.as_ref() == Some(&part.walk));
+        self.parts.push(part);
+        match fits {
+            Some(true) => self.parts.append(&mut self.earlier),
+            Some(false) => self.earlier.clear(),
+            None => {}
+        }
     }
 
     /// Returns the newest parts that are worth merging.
     pub(crate) fn to_merge(&self) -> Option<Vec<Arc<Part>>> {
         let sizes: Vec<u64> = self.parts.iter().map(|part| part.bytes).collect();
         Some(self.parts.get(run_to_merge(&sizes)?)?.to_vec())
+    }
+
+    /// Returns those of them that a query should merge itself.
+    pub(crate) fn to_merge_at_once(&self) -> Option<Vec<Arc<Part>>> {
+        let run = (self.parts.len() > PARTS_MAX[0]).then(|| self.to_merge())??;
+        let is_quick = run.iter().map(|part| part.bytes).sum::<u64>() <= AT_ONCE_BYTES_MAX;
+        (is_quick || self.parts.len() > PARTS_MAX[1]).then_some(run)
     }
 
     /// Puts a merged part in the place of those that it was made of, if they are still there.

@@ -19,8 +19,8 @@ use crate::seal::sealing::Base;
 /// How often a snapshot begins again because records were sealed and trimmed, or rolled back, while it read them.
 const RACES_MAX: usize = 16;
 
-/// With more parts than this, a snapshot merges some itself, and does not leave it to [`LiveTables::tend`].
-const PARTS_MAX: usize = 64;
+/// The most merges in one call of [`LiveTables::merge`].
+const MERGES_MAX: usize = 64;
 
 /// The tables of one log and its store. Each record is in them once: in a chunk, or in a part of the head.
 ///
@@ -118,7 +118,7 @@ impl LiveTables {
         while head.next() <= last {
             head.grow(log, last, &self.scratch)?;
         }
-        if let Some(run) = head.to_merge().filter(|_| head.parts.len() > PARTS_MAX)
+        if let Some(run) = head.to_merge_at_once()
             && let Ok(Some(merged)) = head.ground.merge(log, &run, &self.scratch)
         {
             head.replace(&run, merged);
@@ -154,18 +154,25 @@ impl LiveTables {
                 found => break found.and_then(|(found, _)| found),
             }
         };
-        let mut joined = locked(&self.joined);
         let (mut newer, ground) = found.inspect_err(|error| {
             if matches!(error, Error::Halted(_) | Error::Plan { .. }) {
-                *joined = None;
+                *locked(&self.joined) = None;
             }
         })?;
+        let before = Joined::still(&mut locked(&self.joined), log).and_then(|known| known.head.clone());
+        let ground = ground.map(Arc::new);
+        let bridge =
+            before.zip(ground.as_ref()).and_then(|(head, ground)| head.bridge(ground, log, &self.scratch));
+        let mut joined = locked(&self.joined);
         Joined::still(&mut joined, log);
         let (head, scout) = joined.take().map_or((None, None), |old| (old.head, old.scout));
         newer.scout = scout.filter(|_| {
             head.as_ref().map(|head| head.ground.resume) == ground.as_ref().map(|new| new.resume)
         });
         newer.head = ground.map(|ground| Head::new(ground, head));
+        if let Some((head, bridge)) = newer.head.as_mut().zip(bridge) {
+            head.begin_with(bridge);
+        }
         *joined = Some(newer);
         Ok(())
     }
@@ -229,7 +236,7 @@ impl LiveTables {
     /// # Errors
     /// Those of [`LiveTables::tend`].
     pub fn merge(&self, log: &Reader) -> Result<(), Error> {
-        for _ in 0..PARTS_MAX {
+        for _ in 0..MERGES_MAX {
             let next = |head: &Head| Some((Arc::clone(&head.ground), head.to_merge()?));
             let found = locked(&self.joined).as_ref().and_then(|known| next(known.head.as_ref()?));
             let Some((ground, run)) = found else { break };

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use rtrans::RecordRef;
 
+use crate::files::front::Front;
 use crate::files::shaped::{Shaped, generation};
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
@@ -84,7 +85,7 @@ fn publish(
     assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
     let (mut manifest, summary) =
         (chunk.clone(), chain.summary(chunk).map(|summary| Summary::clone(summary)));
-    let files = with_shape(&mut manifest, rows, shaped);
+    let files = with_shape(&mut manifest, &Front::default(), rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
     Ok(Draft::new(manifest, files, summary).replace(plan, chain, slice::from_ref(chunk))?.is_some())
 }

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
 
+use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
 use crate::plan::Plan;
 use crate::seal::sealing::{Files, reserve_directory};
@@ -16,6 +17,8 @@ pub(crate) const RACES_MAX: usize = 64;
 pub(crate) struct Draft {
     pub(crate) manifest: Manifest,
     files: Files,
+    /// What comes before the bytes of the last file.
+    front: Front,
     /// Without ranges until a store takes it.
     summary: Option<Summary>,
     /// The epoch in which its files were written, and their directory.
@@ -24,7 +27,11 @@ pub(crate) struct Draft {
 
 impl Draft {
     pub(crate) fn new(manifest: Manifest, files: Files, summary: Option<Summary>) -> Draft {
-        Draft { manifest, files, summary, written: None }
+        Draft { manifest, files, front: Front::default(), summary, written: None }
+    }
+
+    pub(crate) fn with_front(self, front: Front) -> Draft {
+        Draft { front, ..self }
     }
 
     /// Makes it the next manifest of a chain. Writes its files and reads them back, unless that was done in this
@@ -36,9 +43,14 @@ impl Draft {
             return Ok(true);
         }
         reserve_directory(&store, plan, manifest)?;
-        let mut files = self.files.iter();
-        let written =
-            files.try_for_each(|(name, bytes)| store.place().put(&manifest.object_name(name), bytes.clone()));
+        let written = self.files.iter().enumerate().try_for_each(|(place, (file, bytes))| {
+            let name = manifest.object_name(file);
+            if self.front.len() > 0 && place + 1 == self.files.len() {
+                store.place().put_pieces(&name, &mut self.front.pieces().chain([Ok(bytes.clone())]))
+            } else {
+                store.place().put(&name, bytes.clone())
+            }
+        });
         match written.and_then(|()| store.verify(manifest)) {
             Ok(()) => self.written = Some((epoch, manifest.path.clone())),
             // The directory may have been removed as an orphan.

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use chunk_store::{
     ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Store, record_digest,
 };
-use ring::digest::{SHA256, digest};
 use rtrans::{Place, Reader, RecordRef, TransId};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::front::Front;
 use crate::files::parquet_file::Encoder;
 use crate::files::shaped::{self, Shaped};
 use crate::plan::{Layout, Numbering, Plan};
@@ -133,7 +133,7 @@ pub(crate) fn make_from(
         })?;
         let trial = trial_of(&manifest);
         assert_eq!(rows.1, trial.records, "a table that shapes itself has one row for each record");
-        let files = with_shape(&mut manifest, rows, &shaped);
+        let files = with_shape(&mut manifest, &Front::default(), rows, &shaped);
         walk.shape = Some(shaped.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
         return Ok(Made { manifest, last: place, files, trial, untaken: Untaken::default(), walk });
@@ -257,20 +257,21 @@ fn each_row(
     })
 }
 
-/// Enters the rows of a table that shapes itself and their shape into a manifest, and returns the two files.
-pub(crate) fn with_shape(manifest: &mut Manifest, (bytes, rows): (Bytes, u64), shaped: &Shaped) -> Files {
-    let files = vec![shaped.shape_file(), (shaped.file.clone(), bytes)];
-    let entries = files
-        .iter()
-        .zip([0, rows])
-        .map(|((name, bytes), rows)| (name.clone(), entry(bytes, FileKind::Table, rows)));
-    (manifest.files, manifest.version) = (entries.collect(), shaped::VERSION);
-    files
-}
-
-fn entry(bytes: &[u8], kind: FileKind, rows: u64) -> FileEntry {
-    let (blake3, sha256) = (hex::encode(blake3::hash(bytes).as_bytes()), hex::encode(digest(&SHA256, bytes)));
-    FileEntry { blake3, bytes: bytes.len() as u64, kind, rows, sha256 }
+/// Enters the rows of a table that shapes itself and their shape into a manifest, and returns the two files. The
+/// bytes of the rows continue `front`.
+pub(crate) fn with_shape(
+    manifest: &mut Manifest,
+    front: &Front,
+    (bytes, rows): (Bytes, u64),
+    shaped: &Shaped,
+) -> Files {
+    let (name, shape) = shaped.shape_file();
+    manifest.files = BTreeMap::from([
+        (name.clone(), Front::default().entry(&shape, FileKind::Table, 0)),
+        (shaped.file.clone(), front.entry(&bytes, FileKind::Table, rows)),
+    ]);
+    manifest.version = shaped::VERSION;
+    vec![(name, shape), (shaped.file.clone(), bytes)]
 }
 
 /// The files of one chunk while they are encoded.
@@ -298,7 +299,7 @@ impl Encoding {
         let (mut files, mut entries) = (Vec::new(), BTreeMap::new());
         for (name, (kind, encoder)) in self.files {
             let (bytes, rows) = encoder.finish()?;
-            entries.insert(name.clone(), entry(&bytes, kind, rows));
+            entries.insert(name.clone(), Front::default().entry(&bytes, kind, rows));
             files.push((name, bytes));
         }
         files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));

@@ -1,8 +1,11 @@
 //! Tests a table that shapes itself in a store: over chunks, compactions, pins and failures.
 
-use host::sim::Random;
+use host::sim::{Random, SimDisk};
 use rtrans::{Log, TransId, TypeNo};
-use sealer::{Compaction, Dataset, Depth, Error, LiveTables, Plan, Scratch, SealedTables, audit, compact};
+use sealer::{
+    Compaction, Dataset, Depth, Error, Keeper, LiveTables, Plan, Scratch, SealedTables, Sealer, Source,
+    Store, Upkeep, audit, compact,
+};
 use serde_json::{Value, json};
 
 use crate::world::{World, Wrong, plan, plan_with, records};
@@ -61,6 +64,63 @@ fn the_shape_and_the_records_are_the_same_unsealed_sealed_and_merged() {
     assert_eq!(stored(&world), orders());
     assert_eq!(records(&world.read(&plan, None, 4..5))[0].1, 5, "a record keeps its type");
     assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
+}
+
+#[test]
+fn a_chunk_that_ends_within_a_part_of_the_head_leaves_no_work_for_the_next_query() {
+    let world = World::new(3);
+    let (log, plan, padding) = (world.log(), auto(3, ""), "x".repeat(20 << 10));
+    let live = LiveTables::new(
+        plan.clone(),
+        &world.memory.store(),
+        &Scratch::in_memory(1 << 20),
+        &world.time.clock(),
+    );
+    for number in 1..=8 {
+        log.append(TypeNo(0), format!(r#"{{"n":{number},"p":"{padding}"}}"#).as_bytes()).unwrap();
+        if number % 2 == 0 {
+            live.snapshot(log.reader()).unwrap();
+        }
+    }
+    world.sealer(&plan, &log).step().unwrap();
+    live.refresh(log.reader()).unwrap();
+    let known = live.outlook(log.reader()).unwrap().dataset;
+    assert_eq!((known.chunks().len(), known.rows("records")), (1, 8));
+}
+
+#[test]
+fn a_long_merged_file_waits_on_a_disk_and_comes_whole_into_a_directory_and_a_bucket() {
+    let (world, mut dice, plan) = (World::new(4), Random::new(4), auto(8_500, ""));
+    let log = world.log();
+    let texts: Vec<_> = (0..16 * 8_500)
+        .map(|_| format!(r#"{{"n":"x{:x}{:x}{:x}"}}"#, dice.next(), dice.next(), dice.next()))
+        .collect();
+    for some in texts.chunks(8_500) {
+        log.append_batch(
+            &some.iter().fold(rtrans::Batch::new(), |batch, text| batch.push(TypeNo(0), text.as_bytes())),
+        )
+        .unwrap();
+    }
+    let directory = Store::on_disk("file:///nowhere", &SimDisk::new(5).disk()).unwrap();
+    for (store, consumer) in [(directory, "one"), (world.memory.store(), "other")] {
+        let (plan, clock, spare) =
+            (Plan { consumer: consumer.to_owned(), ..plan.clone() }, world.time.clock(), SimDisk::new(6));
+        spare.capacity(2 << 30);
+        let sealer = Sealer::open_on(plan.clone(), Source::Writer(log.clone()), &store, &clock).unwrap();
+        sealer.trusting_store().seal_all().unwrap();
+        let scratch = Scratch::on_disk(spare.disk(), 0).unwrap();
+        let (mut keeper, calls) =
+            (Keeper::new(plan, Upkeep::default(), &store, &clock).with_scratch(&scratch), spare.calls());
+        let merged = (0..3).find_map(|_| keeper.step().unwrap().merged).unwrap();
+        assert!(spare.calls() > calls + 3 && spare.files().unwrap().is_empty(), "{:?}", spare.trace());
+        let (entry, bytes) =
+            (&merged.files["records.parquet"], store.read_file(&merged, "records.parquet").unwrap());
+        assert_eq!(
+            (entry.rows, &entry.sha256),
+            (texts.len() as u64, &hex::encode(ring::digest::digest(&ring::digest::SHA256, &bytes)))
+        );
+        assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
+    }
 }
 
 #[test]

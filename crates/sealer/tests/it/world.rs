@@ -130,6 +130,15 @@ impl Memory {
 }
 
 impl Place for Memory {
+    fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
+        let folder = |name: &String| {
+            Some(name.strip_prefix(directory)?.strip_prefix('/')?.split_once('/')?.0.to_owned())
+        };
+        let mut folders: Vec<String> = self.names().iter().filter_map(folder).collect();
+        folders.dedup();
+        Ok(folders)
+    }
+
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         self.call(|state| {
             state.puts.push(name.to_owned());

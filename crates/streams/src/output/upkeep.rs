@@ -42,7 +42,7 @@ impl Output {
         keeping.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
         let Keeping { keeper, tables } = keeping.get_or_insert_with(|| {
             let keeper = Keeper::new((*tables.plan).clone(), upkeep.clone(), &tables.store, &self.log.clock);
-            Keeping { keeper, tables }
+            Keeping { keeper: keeper.with_scratch(&self.scratch), tables }
         });
         keeper.configure(&upkeep);
         settings.source.expect_may_seal()?;

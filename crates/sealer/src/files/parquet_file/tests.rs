@@ -7,10 +7,12 @@ use arrow_array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Decimal128Array, Float64Array, StringArray, UInt64Array,
 };
 use arrow_select::concat::concat_batches;
-use host::sim::Random;
+use chunk_store::FileKind;
+use host::sim::{Random, SimDisk};
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataReader};
 
 use super::*;
+use crate::files::scratch::Scratch;
 
 /// Returns rows with all kinds of columns. Some columns are null in places, at the beginning, or everywhere.
 fn rows(count: u32) -> RecordBatch {
@@ -51,6 +53,38 @@ fn file(batches: &[RecordBatch]) -> Bytes {
     encoder.finish().unwrap().0
 }
 
+#[test]
+fn a_file_is_the_same_whether_its_front_waits_on_a_disk_or_has_no_room_there() {
+    let mut dice = Random::new(1);
+    let noise = (0..300_000).map(|_| [(); 3].map(|()| dice.below(u64::MAX).to_le_bytes()).concat());
+    let columns: [(&str, ArrayRef); 3] = [
+        ("transid", Arc::new(UInt64Array::from_iter_values(0..300_000))),
+        ("noise", Arc::new(BinaryArray::from_iter_values(noise))),
+        ("price", Arc::new(Float64Array::from_value(0.5, 300_000))),
+    ];
+    let rows = RecordBatch::try_from_iter(columns).unwrap();
+    let whole = file(std::slice::from_ref(&rows));
+    let entry = Front::default().entry(&whole, FileKind::Table, 300_000);
+    assert_eq!(entry.blake3, blake3::hash(&whole).to_string());
+    let with_room = |bytes| {
+        let sim = SimDisk::new(1);
+        sim.capacity(bytes);
+        Scratch::on_disk(sim.disk(), 1 << 30).unwrap()
+    };
+    for (scratch, has_disk) in
+        [(with_room(2 << 30), true), (with_room(1 << 29), false), (Scratch::in_memory(0), false)]
+    {
+        let mut encoder = Encoder::new("t", rows.schema()).with_front(Front::new(Some(scratch.clone())));
+        encoder.add(&rows).unwrap();
+        let (front, (rest, count)) = encoder.finish_after_front().unwrap();
+        assert_eq!((rest.len() < whole.len() / 4, scratch.memory_bytes()), (has_disk, 0));
+        assert_eq!(front.entry(&rest, FileKind::Table, count), entry);
+        assert!(front.pieces().map(Result::unwrap).chain([rest]).collect::<Vec<_>>().concat() == whole);
+        drop(front);
+        assert_eq!(scratch.disk_bytes(), 0);
+    }
+}
+
 fn metadata(file: &Bytes) -> ParquetMetaData {
     let mut reader = ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Required);
     reader.try_parse(file).unwrap();
@@ -80,10 +114,14 @@ fn what_does_not_look_as_expected_is_refused() {
     writer.write(&rows(1)).unwrap();
     let metadata = writer.finish().unwrap();
     let mut bytes = mem::take(writer.inner_mut());
-    assert_eq!(tell_older_readers(&mut bytes.clone()[1..], &metadata), None, "the page index is elsewhere");
-    assert_eq!(tell_older_readers(&mut bytes, &metadata), Some(()));
-    assert_eq!(tell_older_readers(&mut bytes, &metadata), None, "it was told already");
-    assert_eq!(tell_older_readers(&mut [], &metadata), None);
+    assert_eq!(
+        tell_older_readers((0, &mut bytes.clone()[1..]), &metadata),
+        None,
+        "the page index is elsewhere"
+    );
+    assert_eq!(tell_older_readers((0, &mut bytes), &metadata), Some(()));
+    assert_eq!(tell_older_readers((0, &mut bytes), &metadata), None, "it was told already");
+    assert_eq!(tell_older_readers((0, &mut []), &metadata), None);
 }
 
 #[test]
@@ -94,20 +132,6 @@ fn only_values_that_repeat_have_a_dictionary() {
     let listed: Vec<String> = listed.map(|column| column.column_path().string()).collect();
     // `late` is null in the first rows, and `never` has no values that could be in a dictionary.
     assert_eq!(listed, ["block_number", "kind", "late", "day", "tags.list.item"]);
-}
-
-#[test]
-fn texts_are_compressed_as_quickly_as_their_size_allows() {
-    let mut dice = Random::new(1);
-    let hashes = BinaryArray::from_iter_values(
-        (0..8_192).map(|_| [(); 4].map(|()| dice.next().to_le_bytes()).concat()),
-    );
-    let texts = StringArray::from_iter_values(hashes.iter().flatten().map(hex::encode));
-    let columns: [(&str, ArrayRef); 2] = [("hash", Arc::new(hashes)), ("text", Arc::new(texts))];
-    let rows = RecordBatch::try_from_iter(columns).unwrap();
-    let chosen = compressions(&rows, &columns_that_differ(&rows).unwrap()).unwrap();
-    let zstd = |level| Compression::ZSTD(ZstdLevel::try_new(level).unwrap());
-    assert_eq!(chosen, [(ColumnPath::from("hash"), zstd(-1)), (ColumnPath::from("text"), zstd(ZSTD_LEVEL))]);
 }
 
 #[test]

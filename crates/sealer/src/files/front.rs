@@ -1,0 +1,76 @@
+//! `Front`: the first bytes of a long file, which wait on a disk until the file is finished. A chunk is named after its
+//! content, so it cannot go to its store earlier.
+
+use std::{fmt, io};
+
+use bytes::Bytes;
+use chunk_store::{FileEntry, FileKind};
+use ring::digest::{Context, SHA256};
+
+use crate::files::scratch::{Blob, Scratch};
+
+/// Bytes go to the disk when there are so many.
+const PIECE_BYTES: usize = 2 << 20;
+
+/// A disk with less room is left to the logs, and to a store that has to take the finished file.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+/// The first bytes of a file. The default takes none, so the whole file is in memory.
+#[derive(Clone)]
+pub(crate) struct Front {
+    scratch: Option<Scratch>,
+    pieces: Vec<Blob>,
+    blake3: Box<blake3::Hasher>,
+    sha256: Context,
+}
+
+impl Default for Front {
+    fn default() -> Front {
+        Front::new(None)
+    }
+}
+
+impl Front {
+    pub(crate) fn new(scratch: Option<Scratch>) -> Front {
+        Front { scratch, pieces: Vec::new(), blake3: Box::default(), sha256: Context::new(&SHA256) }
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.blake3.count()
+    }
+
+    /// Takes the next bytes if there are many. They stay where they are if the disk is nearly full or refuses them.
+    pub(crate) fn take_from(&mut self, next: &mut Vec<u8>) {
+        let Some(scratch) = self.scratch.as_ref().filter(|_| next.len() >= PIECE_BYTES) else { return };
+        if scratch.free_bytes() >= FREE_BYTES_MIN
+            && let Ok(piece) = scratch.keep_on_disk(next)
+        {
+            self.pieces.push(piece);
+            self.blake3.update(next);
+            self.sha256.update(next);
+            next.clear();
+        } else {
+            self.scratch = None;
+        }
+    }
+
+    /// Returns what a manifest says about the file that ends with `rest`.
+    pub(crate) fn entry(&self, rest: &[u8], kind: FileKind, rows: u64) -> FileEntry {
+        let (mut blake3, mut sha256) = (self.blake3.clone(), self.sha256.clone());
+        blake3.update(rest);
+        sha256.update(rest);
+        let (bytes, blake3, sha256) =
+            (blake3.count(), blake3.finalize().to_string(), hex::encode(sha256.finish()));
+        FileEntry { blake3, bytes, kind, rows, sha256 }
+    }
+
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = io::Result<Bytes>> {
+        self.pieces.iter().map(|piece| piece.read(0..piece.len()))
+    }
+}
+
+impl fmt::Debug for Front {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Front").field("pieces", &self.pieces).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,26 @@
+//! Joins batches of rows. The crate `arrow-select` does that too, but a release does not optimise it: that would add
+//! more than a minute to the build.
+
+use arrow_array::{ArrayRef, RecordBatch, make_array};
+use arrow_data::transform::MutableArrayData;
+use arrow_schema::{ArrowError, SchemaRef};
+
+/// Returns the rows of all batches, which have this schema.
+pub(crate) fn join_batches(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<RecordBatch, ArrowError> {
+    let columns = match batches {
+        [] => return Ok(RecordBatch::new_empty(SchemaRef::clone(schema))),
+        [only] => only.columns().to_vec(),
+        _ => (0..schema.fields().len()).map(|place| join_column(batches, place)).collect::<Result<_, _>>()?,
+    };
+    RecordBatch::try_new(SchemaRef::clone(schema), columns)
+}
+
+fn join_column(batches: &[RecordBatch], place: usize) -> Result<ArrayRef, ArrowError> {
+    let parts: Vec<_> = batches.iter().map(|batch| batch.column(place).to_data()).collect();
+    let rows = batches.iter().map(RecordBatch::num_rows).sum();
+    let mut joined = MutableArrayData::try_new(parts.iter().collect(), false, rows)?;
+    for (number, part) in parts.iter().enumerate() {
+        joined.try_extend(number, 0, part.len())?;
+    }
+    Ok(make_array(joined.freeze()))
+}

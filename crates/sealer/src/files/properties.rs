@@ -1,0 +1,252 @@
+//! Chooses how the columns of a file are written, from its first rows. Pure.
+
+use std::io;
+
+use arrow_array::RecordBatch;
+use parquet::arrow::ArrowWriter;
+use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, SortingColumn};
+use parquet::file::properties::{
+    EnabledStatistics, WriterProperties, WriterPropertiesBuilder, WriterVersion,
+};
+use parquet::schema::types::ColumnPath;
+
+use crate::files::parquet_file::{CREATED_BY, columns};
+use crate::plan::TRANSID;
+use crate::shape::RECORD;
+
+/// The number of rows in a row group and in a page. Engines skip whole groups and pages.
+const ROW_GROUP_ROWS: usize = 64 << 10;
+const PAGE_ROWS: usize = 8 << 10;
+/// For columns of texts that rarely repeat, such as hashes. In pages over 256 KiB Zstandard searches less
+/// thoroughly, and saves 6 % less.
+const TEXT_PAGE_ROWS: usize = 4 << 10;
+/// Large payloads end a row group earlier, so that a reader can decode one in memory.
+const ROW_GROUP_BYTES: usize = 128 << 20;
+/// Compresses as well as level 3, in two thirds of the time.
+const ZSTD_LEVEL: i32 = 2;
+/// The levels that are tried for texts that rarely repeat, the fastest first: a higher level does not make
+/// hashes smaller.
+const ZSTD_LEVELS: [i32; 3] = [-1, 1, ZSTD_LEVEL];
+/// How much of a text or payload is kept in statistics. More of it would not help to skip rows.
+const STATISTICS_BYTES: usize = 32;
+/// With fewer rows than this, it hardly matters which columns have dictionaries.
+const EXAMINED_ROWS: usize = 1 << 10;
+/// The rows in a row group of a table that shapes itself. An engine tests a condition once for each entry of a group's
+/// dictionary, and with half as many rows a search in texts takes a third longer.
+const SHAPED_GROUP_ROWS: usize = 128 << 10;
+/// For the columns of such a table whose values rarely repeat. A higher level finds hardly more in them.
+const SHAPED_ZSTD_LEVEL: i32 = 1;
+/// Numbers get a dictionary if there seem to be no more different ones than this: a quarter of a row group.
+const NUMBERS_MAX: f64 = 32_768.0;
+
+/// Returns what all files have in common. They are sorted by their first column.
+fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
+    Ok(WriterProperties::builder()
+        .set_writer_version(WriterVersion::PARQUET_1_0)
+        .set_created_by(CREATED_BY.to_owned())
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
+        .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
+        .set_max_row_group_bytes(Some(ROW_GROUP_BYTES))
+        .set_data_page_row_count_limit(PAGE_ROWS)
+        // The writer checks its limits after each batch of this many rows.
+        .set_write_batch_size(1024)
+        // If a column gives up its dictionary halfway, fastparquet 2026.11 reads the rest as missing.
+        .set_dictionary_page_size_limit(ROW_GROUP_BYTES)
+        .set_statistics_enabled(EnabledStatistics::Page)
+        .set_statistics_truncate_length(Some(STATISTICS_BYTES))
+        .set_column_index_truncate_length(Some(STATISTICS_BYTES))
+        .set_sorting_columns(Some(vec![SortingColumn {
+            column_idx: 0,
+            descending: false,
+            nulls_first: false,
+        }])))
+}
+
+/// A table that shapes itself may have a thousand columns, so only a first portion of some size is examined. `None`
+/// stands for a file with one portion. It is soon merged, and examining it would take longer than writing it.
+pub(super) fn properties_of_shape(first: Option<&RecordBatch>) -> Result<WriterProperties, ParquetError> {
+    let mut properties = common_properties()?
+        .set_max_row_group_row_count(Some(SHAPED_GROUP_ROWS))
+        .set_column_dictionary_enabled(RECORD.into(), false)
+        .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
+    let Some(first) = first.filter(|first| first.num_rows() >= EXAMINED_ROWS) else {
+        return Ok(properties.build());
+    };
+    let sample = first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS));
+    let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
+    let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
+    let halves = draft(&sample, halves)?;
+    for Differing { place, plain, dictionary_bytes } in columns_that_differ(&sample)? {
+        let half =
+            |number: usize| dictionary_bytes_of(halves.row_groups().get(number)?.columns().get(place)?);
+        let comes_back = |(one, other)| has_few_numbers([one, other, dictionary_bytes]);
+        if is_text(&plain) || !half(0).zip(half(1)).is_some_and(comes_back) {
+            properties = properties
+                .set_column_dictionary_enabled(plain.column_path().clone(), false)
+                .set_column_compression(plain.column_path().clone(), fast);
+        }
+    }
+    Ok(properties.build())
+}
+
+/// Takes the sizes of the dictionaries for both halves of a sample, and for the whole. Prices rarely repeat within a
+/// sample, and often within a row group. The values that are in both halves show how many there are in all, as
+/// marked fish do in a second catch. Times that repeat only in neighbouring rows have none in both.
+#[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
+fn has_few_numbers(sizes: [i64; 3]) -> bool {
+    let [one, other, whole] = sizes.map(|bytes| bytes as f64 / 8.0);
+    one * other <= NUMBERS_MAX * (one + other - whole)
+}
+
+pub(super) fn properties(first: &RecordBatch) -> Result<WriterProperties, ParquetError> {
+    let mut properties = common_properties()?;
+    let (texts, numbers): (Vec<_>, Vec<_>) =
+        columns_that_differ(first)?.into_iter().map(|column| column.plain).partition(is_text);
+    for column in numbers {
+        properties = properties.set_column_dictionary_enabled(column.column_path().clone(), false);
+    }
+    for (path, compression) in compressions(first, &texts)? {
+        properties = properties
+            .set_column_dictionary_enabled(path.clone(), false)
+            .set_column_data_page_row_count_limit(path.clone(), TEXT_PAGE_ROWS)
+            .set_column_compression(path, compression);
+    }
+    // This encoding saves 2 % of a file. fastparquet misreads it if a difference needs more than 28 bits, so
+    // no other column may have it: the ids of a chunk never differ by so much.
+    let transid = ColumnPath::from(TRANSID);
+    properties = properties
+        .set_column_dictionary_enabled(transid.clone(), false)
+        .set_column_encoding(transid, Encoding::DELTA_BINARY_PACKED);
+    if first.schema().column_with_name("appended_at").is_some() {
+        let payload = ColumnPath::from("bytes");
+        properties = properties
+            .set_column_dictionary_enabled(payload.clone(), false)
+            .set_column_statistics_enabled(payload, EnabledStatistics::None);
+    }
+    Ok(properties.build())
+}
+
+/// A column whose values rarely repeat in the first rows.
+struct Differing {
+    /// Its number among all columns.
+    place: usize,
+    /// How it turns out without a dictionary.
+    plain: ColumnChunkMetaData,
+    dictionary_bytes: i64,
+}
+
+/// Returns the columns whose first rows a dictionary would only make larger.
+fn columns_that_differ(first: &RecordBatch) -> Result<Vec<Differing>, ParquetError> {
+    let with_dictionaries = |has| WriterProperties::builder().set_dictionary_enabled(has);
+    let (listed, plain) = (draft(first, with_dictionaries(true))?, draft(first, with_dictionaries(false))?);
+    let differing =
+        columns(&listed).zip(columns(&plain)).enumerate().filter_map(|(place, (listed, plain))| {
+            // Texts profit from a dictionary even if few of them repeat, numbers only if half of them do.
+            let percent = if is_text(plain) { 95 } else { 50 };
+            let bytes = dictionary_bytes_of(listed)
+                .filter(|bytes| 100 * bytes > percent * plain.uncompressed_size())?;
+            Some(Differing { place, plain: plain.clone(), dictionary_bytes: bytes })
+        });
+    Ok(differing.collect())
+}
+
+fn dictionary_bytes_of(column: &ColumnChunkMetaData) -> Option<i64> {
+    column.dictionary_page_offset().map(|start| column.data_page_offset() - start)
+}
+
+/// Chooses the fastest compression for each of these columns that makes the first page at most 1 % larger
+/// than the best.
+fn compressions(
+    first: &RecordBatch,
+    texts: &[ColumnChunkMetaData],
+) -> Result<Vec<(ColumnPath, Compression)>, ParquetError> {
+    if texts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let schema = first.schema();
+    let names = texts.iter().filter_map(|text| text.column_path().parts().first());
+    let rows = first.project(&names.map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?)?;
+    let page = rows.slice(0, rows.num_rows().min(TEXT_PAGE_ROWS));
+    let mut drafts = Vec::new();
+    for level in ZSTD_LEVELS {
+        let compression = Compression::ZSTD(ZstdLevel::try_new(level)?);
+        let properties = WriterProperties::builder()
+            .set_dictionary_enabled(false)
+            .set_data_page_row_count_limit(TEXT_PAGE_ROWS)
+            .set_compression(compression);
+        drafts.push((compression, draft(&page, properties)?));
+    }
+    let chosen = texts.iter().enumerate().filter_map(|(place, text)| {
+        let size = |draft| columns(draft).nth(place).map(ColumnChunkMetaData::compressed_size);
+        let least = drafts.iter().filter_map(|(_, draft)| size(draft)).min()?;
+        let (compression, _) = drafts.iter().find(|(_, draft)| size(draft) <= Some(least + least / 100))?;
+        Some((text.column_path().clone(), *compression))
+    });
+    Ok(chosen.collect())
+}
+
+fn is_text(column: &ColumnChunkMetaData) -> bool {
+    column.column_type() == Type::BYTE_ARRAY
+}
+
+/// Encodes these rows, and returns the sizes of the result.
+fn draft(rows: &RecordBatch, properties: WriterPropertiesBuilder) -> Result<ParquetMetaData, ParquetError> {
+    let properties = properties
+        .set_dictionary_page_size_limit(ROW_GROUP_BYTES)
+        .set_statistics_enabled(EnabledStatistics::None);
+    let mut writer = ArrowWriter::try_new(io::sink(), rows.schema(), Some(properties.build()))?;
+    writer.write(rows)?;
+    writer.close()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow_array::{ArrayRef, BinaryArray, Int64Array, StringArray};
+    use host::sim::Random;
+
+    use super::*;
+
+    #[test]
+    fn numbers_get_a_dictionary_if_they_come_back_within_a_row_group() {
+        let mut dice = Random::new(1);
+        let mut column = |value: fn(u64, &mut Random) -> u64| -> ArrayRef {
+            Arc::new((0..8192).map(|row| value(row, &mut dice).cast_signed()).collect::<Int64Array>())
+        };
+        let columns = [
+            ("status", column(|_, dice| dice.below(5)), true),
+            ("cents", column(|_, dice| dice.below(10_000)), true),
+            ("user", column(|_, dice| dice.below(1_000_000)), false),
+            ("id", column(|row, _| row), false),
+            ("time", column(|row, _| row * 2 / 3), false),
+        ];
+        let rows =
+            RecordBatch::try_from_iter(columns.clone().map(|(name, values, _)| (name, values))).unwrap();
+        let chosen = properties_of_shape(Some(&rows)).unwrap();
+        for (name, _, has_dictionary) in columns {
+            assert_eq!(chosen.dictionary_enabled(&name.into()), has_dictionary, "{name}");
+        }
+    }
+
+    #[test]
+    fn texts_are_compressed_as_quickly_as_their_size_allows() {
+        let mut dice = Random::new(1);
+        let hashes = BinaryArray::from_iter_values(
+            (0..8_192).map(|_| [(); 4].map(|()| dice.next().to_le_bytes()).concat()),
+        );
+        let texts = StringArray::from_iter_values(hashes.iter().flatten().map(hex::encode));
+        let columns: [(&str, ArrayRef); 2] = [("hash", Arc::new(hashes)), ("text", Arc::new(texts))];
+        let rows = RecordBatch::try_from_iter(columns).unwrap();
+        let differing: Vec<_> =
+            columns_that_differ(&rows).unwrap().into_iter().map(|column| column.plain).collect();
+        let chosen = compressions(&rows, &differing).unwrap();
+        let zstd = |level| Compression::ZSTD(ZstdLevel::try_new(level).unwrap());
+        assert_eq!(
+            chosen,
+            [(ColumnPath::from("hash"), zstd(-1)), (ColumnPath::from("text"), zstd(ZSTD_LEVEL))]
+        );
+    }
+}
