@@ -74,6 +74,7 @@ def appends(client: pathlib.Path, port: int, home: pathlib.Path, rounds: int) ->
     redis_words = ["--port", str(redis), "--bind", "127.0.0.1", "--dir", str(home), "--appendonly", "yes", "--appendfsync", "always", "--save", ""]
     servers: dict[str, Callable[[], tuple[float, float, float]]] = {
         "Loghold": lambda: load(client, "post", f"127.0.0.1:{port}", 64, 5),
+        "Loghold's empty answer, which stores nothing,": lambda: load(client, "get", f"127.0.0.1:{port}", 64, 5, "/livez"),
         "NATS JetStream": lambda: load(client, "nats", f"127.0.0.1:{nats}", 64, 5),
         "Redis Streams": lambda: load(client, "redis", f"127.0.0.1:{redis}", 64, 5),
     }
@@ -84,7 +85,8 @@ def appends(client: pathlib.Path, port: int, home: pathlib.Path, rounds: int) ->
                 found[name].append(measure())
     for name, answers in found.items():
         rates, late = [answer[0] for answer in answers], statistics.median(answer[2] for answer in answers)
-        print(f"durable appends, 64 connections: {name} {spread(rates, ',.0f')} a second, p99 {late / 1000:.1f} ms")
+        ratios = [rate / theirs[0] for rate, theirs in zip(rates, found["Redis Streams"], strict=True)]
+        print(f"durable appends, 64 connections: {name} {spread(rates, ',.0f')} a second, {spread(ratios, '.2f')}x of Redis, p99 {late / 1000:.1f} ms")
 
 
 def commits(port: int, consumers: int) -> None:

@@ -102,6 +102,10 @@ impl Ratio {
     }
 }
 
+fn is_rival(who: &str) -> bool {
+    !who.starts_with(RAW) && !who.starts_with(OURS)
+}
+
 impl Sheet {
     /// An empty sheet for a case.
     pub fn new(case: &str, is_json: bool) -> Sheet {
@@ -150,6 +154,18 @@ impl Sheet {
     pub fn beside(&mut self, what: &str, base_what: &str, base_who: &str) {
         let [what, base_what, base_who] = [what, base_what, base_who].map(str::to_owned);
         self.besides.push(Beside { what, base_what, base_who });
+    }
+
+    /// Adds a line with the name `ratio`: a contestant's rates as multiples of those of the rival with the best median.
+    pub fn beside_best_rival(&mut self, (what, who): (&str, &str), ratio: &str) {
+        let rivals = self.lines.iter().filter(|line| line.what == what && is_rival(&line.who));
+        let best =
+            rivals.map(|line| (summary(&line.values).0, line)).filter(|(median, _)| median.is_finite());
+        let best = best.max_by(|(left, _), (right, _)| left.total_cmp(right));
+        if let Some((own, (_, best))) = self.line(what, who).zip(best) {
+            let values = own.values.iter().zip(&best.values).map(|(own, best)| own / best).collect();
+            self.lines.push(Line { what: ratio.to_owned(), who: who.to_owned(), unit: "x", values });
+        }
     }
 
     /// Sets a goal for a line.
@@ -230,7 +246,6 @@ impl Sheet {
     }
 
     fn best_rival(&self, what: &str, is_more_better: bool) -> String {
-        let is_rival = |who: &str| !who.starts_with(RAW) && !who.starts_with(OURS);
         let rivals = self.lines.iter().filter(|line| line.what == what && is_rival(&line.who));
         let mut scored: Vec<(f64, String)> = rivals
             .map(|line| {

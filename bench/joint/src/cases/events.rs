@@ -56,6 +56,7 @@ pub(super) fn run(options: &Shared, dir: &Path, duckdb: &mut DuckDb, sheet: &mut
         sheet.beside(what, what, RIVAL);
     }
     sheet.goal("J1c", ("events, processor time", OURS), Bound::AtMost(0.7));
+    sheet.goal("J1e", ("events, wall time", OURS), Bound::AtMost(0.5));
     sheet.goal("J1d", ("events, size", OURS), Bound::AtMost(1.0));
     Ok(())
 }

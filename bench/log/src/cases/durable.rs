@@ -36,15 +36,23 @@ enum Load {
 
 pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     let cases = [
-        ("G3", "durable, 1 producer", Load::Threads(1), 0.98),
-        ("G4", "durable, 8 producers", Load::Threads(8), 5.0),
-        ("G5", "durable, 64 producers", Load::Threads(64), 18.0),
-        ("G6", "durable, 1 producer, 1024 in flight", Load::InFlight(IN_FLIGHT), 200.0),
+        ("G3", "durable, 1 producer", Load::Threads(1), 1.0),
+        ("G4", "durable, 8 producers", Load::Threads(8), 1.8),
+        ("G5", "durable, 64 producers", Load::Threads(64), 2.2),
+        ("G6", "durable, 1 producer, 1024 in flight", Load::InFlight(IN_FLIGHT), 250.0),
     ];
     for (goal, what, load, bound) in cases {
         compare(options, sheet, (what, load))?;
         sheet.beside(what, &base_of(what), BASE);
-        sheet.goal(goal, (what, FORMAT_2), Bound::AtLeast(bound));
+        // Waiting producers are judged beside the best other log, and appends in flight beside the raw loop.
+        let judged = if matches!(load, Load::Threads(_)) {
+            let ratio = format!("{what}, beside the best other log");
+            sheet.beside_best_rival((what, FORMAT_2), &ratio);
+            ratio
+        } else {
+            what.to_owned()
+        };
+        sheet.goal(goal, (&judged, FORMAT_2), Bound::AtLeast(bound));
     }
     for reason in left_out(options) {
         sheet.remark(reason);

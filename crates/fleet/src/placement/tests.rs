@@ -393,5 +393,7 @@ fn a_drain_moves_little_more_than_its_worker_has_however_empty_the_disks_are() {
     };
     let (small, large) = (percents(1 << 30), percents(200 << 30));
     println!("{large:?} % of the least");
+    // One worker shares 197 of its 251 chunks with one rack, so that rack can take only 54 of them. It needs 69 to be
+    // within 2 % of the others, and the rest has to come from workers that stay.
     assert!(small == large && large.iter().sum::<u64>() <= 12 * 101, "{small:?} and {large:?}");
 }
