@@ -241,7 +241,8 @@ mod tests {
         let answer = |_| async { Response::new("well".to_owned()) };
         let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
         for _ in 0..3 {
-            tokio::time::sleep(IDLE_MAX * 2 / 3).await;
+            tokio::task::yield_now().await;
+            tokio::time::advance(IDLE_MAX * 2 / 3).await;
             client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
             assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
         }

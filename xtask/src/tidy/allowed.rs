@@ -132,6 +132,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the running verifications, whose waits end when the hold is closed",
     },
     Allowed {
+        file: "crates/http-server/src/one_timer.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the one timer of a connection, which the deadlines of its requests share",
+    },
+    Allowed {
         file: "crates/host/src/arenas.rs",
         kinds: &[Unsafe],
         reason: "the one call that limits the arenas of the allocator",

@@ -15,17 +15,12 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowWriter, parquet_to_arrow_schema};
 use parquet::basic::ColumnOrder;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{
-    ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData,
-};
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::properties::{properties, properties_of_shape};
+use crate::files::properties::{CREATED_BY, columns, properties, properties_of_shape};
 
-/// Names the form of the bytes, and not the version of this program. Change it when the same rows make other
-/// bytes.
-pub(super) const CREATED_BY: &str = "loghold sealer 5";
 /// Files by these creators have no NaN, so the range of a column covers all its values.
 pub(crate) const CREATED_WITHOUT_NAN: [&str; 3] = ["loghold sealer 3", "loghold sealer 4", CREATED_BY];
 /// A portion ends with the row that brings it to this many rows.
@@ -273,10 +268,6 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
 
 pub(crate) fn unread(name: &str, error: impl fmt::Display) -> Error {
     Error::damaged(name, format!("no Parquet of ours: {error}"))
-}
-
-pub(super) fn columns(metadata: &ParquetMetaData) -> impl Iterator<Item = &ColumnChunkMetaData> {
-    metadata.row_groups().iter().flat_map(RowGroupMetaData::columns)
 }
 
 #[cfg(test)]

@@ -6,16 +6,18 @@ use arrow_array::RecordBatch;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, SortingColumn};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData, SortingColumn};
 use parquet::file::properties::{
     EnabledStatistics, WriterProperties, WriterPropertiesBuilder, WriterVersion,
 };
 use parquet::schema::types::ColumnPath;
 
-use crate::files::parquet_file::{CREATED_BY, columns};
 use crate::plan::TRANSID;
 use crate::shape::RECORD;
 
+/// Names the form of the bytes, and not the version of this program. Change it when the same rows make other
+/// bytes.
+pub(super) const CREATED_BY: &str = "loghold sealer 5";
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.
 const ROW_GROUP_ROWS: usize = 64 << 10;
 const PAGE_ROWS: usize = 8 << 10;
@@ -199,6 +201,10 @@ fn draft(rows: &RecordBatch, properties: WriterPropertiesBuilder) -> Result<Parq
     let mut writer = ArrowWriter::try_new(io::sink(), rows.schema(), Some(properties.build()))?;
     writer.write(rows)?;
     writer.close()
+}
+
+pub(super) fn columns(metadata: &ParquetMetaData) -> impl Iterator<Item = &ColumnChunkMetaData> {
+    metadata.row_groups().iter().flat_map(RowGroupMetaData::columns)
 }
 
 #[cfg(test)]
