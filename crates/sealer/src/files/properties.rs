@@ -79,10 +79,13 @@ pub(super) fn properties_of_shape(first: Option<&RecordBatch>) -> Result<WriterP
     let sample = first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS));
     let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
-    let halves = draft(&sample, halves)?;
-    for Differing { place, plain, dictionary_bytes } in columns_that_differ(&sample)? {
-        let half =
-            |number: usize| dictionary_bytes_of(halves.row_groups().get(number)?.columns().get(place)?);
+    let differing = columns_that_differ(&sample)?;
+    let has_numbers = differing.iter().any(|column| !is_text(&column.plain));
+    let halves = has_numbers.then(|| draft(&sample, halves)).transpose()?;
+    for Differing { place, plain, dictionary_bytes } in differing {
+        let half = |number: usize| {
+            dictionary_bytes_of(halves.as_ref()?.row_groups().get(number)?.columns().get(place)?)
+        };
         let comes_back = |(one, other)| has_few_numbers([one, other, dictionary_bytes]);
         if is_text(&plain) || !half(0).zip(half(1)).is_some_and(comes_back) {
             properties = properties
