@@ -13,14 +13,19 @@ const ZSTD_LEVEL: i32 = 3;
 pub(crate) fn compress(codec: Codec, bytes: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Codec::None => None,
-        Codec::Zlib => {
-            let mut encoder = ZlibEncoder::new(Vec::new(), Compression::default());
-            encoder.write_all(bytes).ok()?;
-            encoder.finish().ok()
-        }
+        Codec::Zlib => deflate(bytes),
         Codec::Lz4 => Some(lz4_flex::block::compress(bytes)),
         Codec::Zstd => zstd::bulk::compress(bytes, ZSTD_LEVEL).ok(),
     }
+}
+
+/// The encoder is built on the stack, where it takes 64 KiB. A function touches every page of its frame when it
+/// begins, so inlining this would slow down each commit, whatever its codec is.
+#[inline(never)]
+fn deflate(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(bytes).ok()?;
+    encoder.finish().ok()
 }
 
 /// Decompresses to exactly `raw_len` bytes, and returns `None` for any other result. The caller must have
@@ -58,7 +63,8 @@ pub(crate) fn decompress_leniently(codec: Codec, packed: &[u8], bytes_max: usize
 }
 
 /// Inflates zlib data to at most `bytes_max` bytes. Returns `None` if there is more, or if the data is
-/// damaged.
+/// damaged. Its frame is nearly as large as that of [`deflate`].
+#[inline(never)]
 pub(crate) fn inflate(packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     let mut raw = Vec::new();
     let limit = u64::try_from(bytes_max).ok()?.checked_add(1)?;
