@@ -13,7 +13,7 @@ use crate::Outcome;
 use crate::cases;
 use crate::machine::{nanoseconds, percentile};
 use crate::records::{RECORD_BYTES, Records};
-use crate::rivals::loghold::fill;
+use crate::rivals::loghold::{TYPE, fill};
 
 /// Runs a role.
 pub(crate) fn run(name: &str, arguments: &[&str]) -> Outcome<()> {
@@ -82,8 +82,11 @@ fn tell(latencies: &mut [u32]) {
 /// Fills a log, and then ends like a crash.
 fn fill_and_die(dir: &Path, count: u64, bytes: u64) -> Outcome<()> {
     let options = Options { parameters: Some(cases::one_file(bytes)), ..Options::default() };
-    let log = Log::open(dir, options)?;
+    let log = Log::open(dir, Options { record_bytes_max: 1 << 30, ..options })?;
+    // A log begins with short files. After a record of a quarter of the length, the next file has the whole.
+    let filler = log.append(TYPE, &vec![0; usize::try_from(bytes / 4)?])?;
     fill(&log, &Records::new(RECORD_BYTES), count)?;
+    log.trim_before(filler.next())?;
     // Without this sync, the next start would sync the rest, and the measured time would be that of the disk.
     log.sync()?;
     kill_process(getpid(), Signal::KILL)?;

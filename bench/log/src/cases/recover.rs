@@ -69,7 +69,7 @@ fn ours(options: &Options, sheet: &mut Sheet, round: usize, count: u64) {
         let begin = Instant::now();
         let log = Log::open(&dir, LogOptions::default())?;
         opened = seconds_since(begin);
-        let found = log.reader().last().map_or(0, rtrans::TransId::get);
+        let found = log.next_id().get() - log.first_id().get();
         if found < count {
             return Err(format!("found {found} of {count}").into());
         }

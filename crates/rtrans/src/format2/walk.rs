@@ -6,6 +6,8 @@ use std::ops::Range;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
+use memchr::memmem;
+
 use super::batch::{self, BatchHead, Body, Cursor, HOLE, runs, salvage};
 use super::segment::Segment;
 use super::segment_head::SEGMENT_HEAD_BYTES;
@@ -274,12 +276,10 @@ impl Walk<'_> {
         let left = self.segment.map.len().saturating_sub(position);
         let window = self.bytes(position, left.min(WINDOW_BYTES))?;
         let stride = usize::try_from(block).unwrap_or(usize::MAX);
-        let blocks = window.len() / stride.max(1);
-        let found = (1..blocks).find(|index| {
-            let at = index.saturating_mul(stride);
-            window.get(at..at.saturating_add(2)) == Some(&batch::MAGIC)
-        });
-        Ok(position.saturating_add(block.saturating_mul(found.unwrap_or(blocks).max(1) as u64)))
+        // A start after a crash searches the whole empty rest of the last file.
+        let found = memmem::find_iter(window, &batch::MAGIC).find(|at| *at > 0 && at.is_multiple_of(stride));
+        let blocks = found.unwrap_or(window.len()) / stride.max(1);
+        Ok(position.saturating_add(block.saturating_mul(blocks.max(1) as u64)))
     }
 
     fn head(&mut self, position: u64) -> Result<Option<BatchHead>, Error> {
