@@ -19,7 +19,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::properties::{CREATED_BY, columns, properties, properties_of_shape};
+use crate::files::properties::{CREATED_BY, EXAMINED_ROWS, columns, properties, properties_of_shape};
 
 /// Files by these creators have no NaN, so the range of a column covers all its values.
 pub(crate) const CREATED_WITHOUT_NAN: [&str; 3] = ["loghold sealer 3", "loghold sealer 4", CREATED_BY];
@@ -27,6 +27,8 @@ pub(crate) const CREATED_WITHOUT_NAN: [&str; 3] = ["loghold sealer 3", "loghold 
 pub(crate) const PORTION_ROWS: usize = 8 << 10;
 /// It also ends with the row that brings its texts and payloads to this size. Other values are small.
 pub(crate) const PORTION_BYTES: usize = 8 << 20;
+/// A wide file is read in fewer rows at a time, because a null takes as much memory as a number.
+const READ_CELLS: usize = 1 << 20;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
@@ -116,8 +118,8 @@ impl Encoder {
             none if self.portions.is_none() => {
                 // Parquet's own schema says it all, and Arrow's copy would double a wide footer.
                 let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
-                let options =
-                    options.with_properties(properties_of_shape(Some(portion).filter(|_| !self.is_short))?);
+                let first = Some(portion).filter(|_| !self.is_short);
+                let options = options.with_properties(properties_of_shape(&self.schema, first)?);
                 none.insert(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(&self.schema), options)?)
             }
             none => {
@@ -236,7 +238,10 @@ fn unwritten(name: &str, error: &ParquetError) -> Error {
 /// Opens a file, to read a limited number of rows at a time.
 pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReader, Error> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(bytes);
-    let reader = builder.and_then(|builder| builder.with_batch_size(PORTION_ROWS).build());
+    let reader = builder.and_then(|builder| {
+        let rows = READ_CELLS / builder.parquet_schema().num_columns().max(1);
+        builder.with_batch_size(rows.clamp(EXAMINED_ROWS, PORTION_ROWS)).build()
+    });
     reader.map_err(|error| unread(name, error))
 }
 

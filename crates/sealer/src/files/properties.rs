@@ -3,6 +3,7 @@
 use std::io;
 
 use arrow_array::RecordBatch;
+use arrow_schema::Schema;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
@@ -34,12 +35,14 @@ const ZSTD_LEVELS: [i32; 3] = [-1, 1, ZSTD_LEVEL];
 /// How much of a text or payload is kept in statistics. More of it would not help to skip rows.
 const STATISTICS_BYTES: usize = 32;
 /// With fewer rows than this, it hardly matters which columns have dictionaries.
-const EXAMINED_ROWS: usize = 1 << 10;
+pub(super) const EXAMINED_ROWS: usize = 1 << 10;
 /// The rows in a row group of a table that shapes itself. An engine tests a condition once for each entry of a group's
 /// dictionary, and with half as many rows a search in texts takes a third longer.
 const SHAPED_GROUP_ROWS: usize = 128 << 10;
 /// For the columns of such a table whose values rarely repeat. A higher level finds hardly more in them.
 const SHAPED_ZSTD_LEVEL: i32 = 1;
+/// A short file with more columns gets no dictionaries. The writer takes 72 KiB for each one, however few rows it has.
+const WIDE_COLUMNS: usize = 256;
 /// Numbers get a dictionary if there seem to be no more different ones than this: a quarter of a row group.
 const NUMBERS_MAX: f64 = 32_768.0;
 
@@ -68,11 +71,17 @@ fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
 
 /// A table that shapes itself may have a thousand columns, so only a first portion of some size is examined. `None`
 /// stands for a file with one portion. It is soon merged, and examining it would take longer than writing it.
-pub(super) fn properties_of_shape(first: Option<&RecordBatch>) -> Result<WriterProperties, ParquetError> {
+pub(super) fn properties_of_shape(
+    schema: &Schema,
+    first: Option<&RecordBatch>,
+) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?
         .set_max_row_group_row_count(Some(SHAPED_GROUP_ROWS))
         .set_column_dictionary_enabled(RECORD.into(), false)
         .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
+    if first.is_none() && schema.flattened_fields().len() > WIDE_COLUMNS {
+        properties = properties.set_dictionary_enabled(false);
+    }
     let Some(first) = first.filter(|first| first.num_rows() >= EXAMINED_ROWS) else {
         return Ok(properties.build());
     };
@@ -215,6 +224,7 @@ mod tests {
     use std::sync::Arc;
 
     use arrow_array::{ArrayRef, BinaryArray, Int64Array, StringArray};
+    use arrow_schema::{DataType, Field};
     use host::sim::Random;
 
     use super::*;
@@ -234,9 +244,18 @@ mod tests {
         ];
         let rows =
             RecordBatch::try_from_iter(columns.clone().map(|(name, values, _)| (name, values))).unwrap();
-        let chosen = properties_of_shape(Some(&rows)).unwrap();
+        let chosen = properties_of_shape(&rows.schema(), Some(&rows)).unwrap();
         for (name, _, has_dictionary) in columns {
             assert_eq!(chosen.dictionary_enabled(&name.into()), has_dictionary, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_short_file_has_dictionaries_unless_it_is_wide() {
+        for (columns, has_dictionary) in [(20, true), (900, false)] {
+            let fields = (0..columns).map(|number| Field::new(format!("k{number}"), DataType::Int64, true));
+            let chosen = properties_of_shape(&Schema::new(fields.collect::<Vec<_>>()), None).unwrap();
+            assert_eq!(chosen.dictionary_enabled(&"k1".into()), has_dictionary, "{columns} columns");
         }
     }
 

@@ -174,3 +174,17 @@ fn a_portion_ends_with_its_rows_or_with_its_bytes() {
     }
     assert_eq!(lengths(Arc::new(lists.finish())), (vec![4], 3));
 }
+
+#[test]
+fn a_wide_file_is_read_in_small_batches() {
+    let nulls: ArrayRef = Arc::new(Float64Array::new_null(PORTION_ROWS));
+    let columns = (0..1_000).map(|number| (format!("key {number}"), ArrayRef::clone(&nulls)));
+    let rows = RecordBatch::try_from_iter(columns).unwrap();
+    let mut encoder = Encoder::of_shape("wide", rows.schema()).short(true);
+    encoder.add(&rows).unwrap();
+    let batches = reader("wide", encoder.finish().unwrap().0).unwrap().map(Result::unwrap);
+    let (lengths, sizes): (Vec<_>, Vec<_>) =
+        batches.map(|batch| (batch.num_rows(), batch.get_array_memory_size())).unzip();
+    assert_eq!(lengths.iter().sum::<usize>(), PORTION_ROWS);
+    assert!(sizes.iter().all(|bytes| *bytes < 2 * PORTION_BYTES), "{sizes:?}");
+}
