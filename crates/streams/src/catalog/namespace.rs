@@ -44,7 +44,7 @@ pub(super) enum Contents {
 struct Described {
     manifests: Mutex<IcebergManifests>,
     /// Held while footers are read.
-    reading: Turn<()>,
+    reading: Arc<Turn<()>>,
 }
 
 impl Namespace {
@@ -112,13 +112,18 @@ impl Namespace {
         let described = Arc::clone(locked(&self.described).entry(name.clone()).or_default());
         let mut manifests = locked(&described.manifests);
         let Some(table) = dataset.iceberg(&name, &self.location, &mut manifests) else { return Ok(None) };
-        let missing = manifests.footers.missing(&name, &dataset);
+        // The search passes all chunks, so the loads that come while footers are read leave it out.
+        let reading = Arc::clone(&described.reading).try_lock_owned();
+        let missing = if reading.is_ok() { manifests.footers.missing(&name, &dataset) } else { Vec::new() };
         drop(manifests);
         self.objects.keep_head(&self.location, &dataset);
         self.objects.keep_table(&self.location, &table)?;
         if !missing.is_empty() {
             // Queries do not wait for the footers. After an error, the next query starts this again.
-            tokio::spawn(async move { self.read_footers(&described, (name, dataset), &missing).await });
+            tokio::spawn(async move {
+                let _reading = reading;
+                self.read_footers(&described, (name, dataset), &missing).await
+            });
         }
         Ok(Some(table))
     }
@@ -129,7 +134,6 @@ impl Namespace {
         of: (String, Dataset),
         missing: &[usize],
     ) -> Result<(), Error> {
-        let Ok(_reading) = described.reading.try_lock() else { return Ok(()) };
         let (of, mut rest, mut len) = (Arc::new(of), missing, FOOTERS_FIRST);
         while !rest.is_empty() {
             let (part, after) = rest.split_at(len.min(rest.len()));
