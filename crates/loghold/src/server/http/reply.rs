@@ -48,7 +48,7 @@ impl<T: Serialize + JsonSchema + Send + 'static> Reply for Json<T> {
     }
 
     fn response(self) -> Response<Body> {
-        text(JSON, serde_json::to_string(&self.0).unwrap_or_default())
+        text(JSON, json_of(&self.0))
     }
 }
 
@@ -61,10 +61,18 @@ impl<T: Serialize + JsonSchema + Send + 'static> Reply for Created<T> {
 
     fn response(self) -> Response<Body> {
         // People make things with curl, whose next prompt would begin within this line.
-        let mut answer = text(JSON, serde_json::to_string(&self.0).unwrap_or_default() + "\n");
+        let mut line = json_of(&self.0);
+        line.push(b'\n');
+        let mut answer = text(JSON, line);
         *answer.status_mut() = StatusCode::CREATED;
         answer
     }
+}
+
+fn json_of(value: &impl Serialize) -> Vec<u8> {
+    // Most answers fit into this, and growing a buffer takes the allocator's lock.
+    let mut json = Vec::with_capacity(512);
+    serde_json::to_writer(&mut json, value).map(|()| json).unwrap_or_default()
 }
 
 pub(super) fn text(kind: &'static str, text: impl Into<Bytes>) -> Response<Body> {
