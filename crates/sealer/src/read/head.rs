@@ -151,6 +151,11 @@ impl Head {
         Some(self.parts.get(run_to_merge(&sizes)?)?.to_vec())
     }
 
+    /// Returns them only if a query would soon have to merge them.
+    pub(crate) fn to_merge_if_many(&self) -> Option<Vec<Arc<Part>>> {
+        (self.parts.len() > PARTS_MAX[1] / 4 * 3).then(|| self.to_merge())?
+    }
+
     /// Returns those of them that a query should merge itself.
     pub(crate) fn to_merge_at_once(&self) -> Option<Vec<Arc<Part>>> {
         let run = (self.parts.len() > PARTS_MAX[0]).then(|| self.to_merge())??;

@@ -10,7 +10,7 @@ use crate::files::field_ids::FieldIds;
 use crate::files::scratch::Scratch;
 use crate::iceberg::dataset::{Dataset, SealedTables};
 use crate::plan::Plan;
-use crate::read::head::{Ground, Head};
+use crate::read::head::{Ground, Head, Part};
 use crate::rows::trial::Misfits;
 use crate::seal::resume_point::ResumePoint;
 use crate::seal::scout::{Scout, has_record};
@@ -19,7 +19,7 @@ use crate::seal::sealing::Base;
 /// How often a snapshot begins again because records were sealed and trimmed, or rolled back, while it read them.
 const RACES_MAX: usize = 16;
 
-/// The most merges in one call of [`LiveTables::merge`].
+/// The most merges in one call of [`LiveTables::tend`].
 const MERGES_MAX: usize = 64;
 
 /// The tables of one log and its store. Each record is in them once: in a chunk, or in a part of the head.
@@ -228,16 +228,22 @@ impl LiveTables {
         {
             head.grow(log, last, &self.scratch)?;
         }
-        self.merge(log)
+        self.merge(log, Head::to_merge)
     }
 
-    /// Merges small parts. Queries do not wait for that.
+    /// Takes the place of [`LiveTables::tend`] while chunks follow each other quickly. A merge reads records again that
+    /// are soon sealed, and takes a core from the queries, so it merges parts only if there are very many.
     ///
     /// # Errors
     /// Those of [`LiveTables::tend`].
-    pub fn merge(&self, log: &Reader) -> Result<(), Error> {
+    pub fn tend_between_chunks(&self, log: &Reader) -> Result<(), Error> {
+        self.merge(log, Head::to_merge_if_many)
+    }
+
+    /// Merges the parts that `choose` returns. Queries do not wait for that.
+    fn merge(&self, log: &Reader, choose: fn(&Head) -> Option<Vec<Arc<Part>>>) -> Result<(), Error> {
         for _ in 0..MERGES_MAX {
-            let next = |head: &Head| Some((Arc::clone(&head.ground), head.to_merge()?));
+            let next = |head: &Head| Some((Arc::clone(&head.ground), choose(head)?));
             let found = locked(&self.joined).as_ref().and_then(|known| next(known.head.as_ref()?));
             let Some((ground, run)) = found else { break };
             let Some(merged) = ground.merge(log, &run, &self.scratch)? else { break };

@@ -3,8 +3,8 @@
 use host::sim::{Random, SimDisk};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{
-    Compaction, Dataset, Depth, Error, Keeper, LiveTables, Plan, Scratch, SealedTables, Sealer, Source,
-    Store, Upkeep, audit, compact,
+    Compaction, Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Plan, Scratch, SealedTables,
+    Sealer, Source, Store, Upkeep, audit, compact,
 };
 use serde_json::{Value, json};
 
@@ -86,6 +86,28 @@ fn a_chunk_that_ends_within_a_part_of_the_head_leaves_no_work_for_the_next_query
     live.refresh(log.reader()).unwrap();
     let known = live.outlook(log.reader()).unwrap().dataset;
     assert_eq!((known.chunks().len(), known.rows("records")), (1, 8));
+}
+
+#[test]
+fn between_quick_chunks_the_parts_of_the_head_are_merged_only_if_there_are_very_many() {
+    let world = World::new(6);
+    let (log, store, scratch) = (world.log(), world.memory.store(), Scratch::in_memory(64 << 20));
+    let live = LiveTables::new(auto(1_000, ""), &store, &scratch, &world.time.clock());
+    // Eight of these are too large for a query to merge.
+    let record = format!(r#"{{"p":"{}"}}"#, "x".repeat(140 << 10));
+    let files_after = |parts: usize| {
+        for _ in 0..parts {
+            log.append(TypeNo(0), record.as_bytes()).unwrap();
+            live.snapshot(log.reader()).unwrap();
+        }
+        live.tend_between_chunks(log.reader()).unwrap();
+        let known = live.outlook(log.reader()).unwrap().dataset;
+        let table = known.iceberg("records", "s3://bucket", &mut IcebergManifests::default()).unwrap();
+        assert_eq!(table.rows, log.next_id().get() - 1);
+        table.files
+    };
+    assert_eq!(files_after(20), 20);
+    assert!(files_after(180) < 100);
 }
 
 #[test]

@@ -287,7 +287,7 @@ impl Output {
         }
         // New chunks show what is rejected, so the records need not be read twice. A sealer may trim the records
         // meanwhile, and a failure that lasts also fails the next snapshot.
-        let _left_to_snapshots = if is_sealing { live.merge(log) } else { live.tend(log) };
+        let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
         if locked(&self.seen).load_failure.is_some() {
             drop(self.snapshot());
         }
