@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 
 from confluent_kafka import Producer
 
+from goals import at_least, at_most
 from operators import spread
 from serve_kit import ask, free_port, in_turns, running
 from serve_tables import Engine
@@ -130,9 +131,12 @@ def main() -> None:
         rates = in_turns(given.rounds, measures)
     for name, own in rates.items():
         ratios = [one / other for one, other in zip(own, rates["HTTP, prepared batches"], strict=True)]
-        print(f"{name}: {spread(own, ',.0f')} records a second, {spread(ratios, '.2f')}x of HTTP")
+        verdicts = {"Kafka, prepared batches": at_least(statistics.median(ratios), 1), "Kafka, from librdkafka": at_least(statistics.median(own), 500_000)}
+        verdict = f" ({verdicts[name]})" if name in verdicts else ""
+        print(f"{name}: {spread(own, ',.0f')} records a second, {spread(ratios, '.2f')}x of HTTP{verdict}")
     times = delays(given.loghold)
-    print(f"from send to row: {statistics.median(times):.1f} ms (p50), {statistics.quantiles(times, n=100)[98]:.1f} ms (p99)")
+    p99 = statistics.quantiles(times, n=100)[98]
+    print(f"from send to row: {statistics.median(times):.1f} ms (p50), {p99:.1f} ms (p99; {at_most(p99, 50)})")
 
 
 if __name__ == "__main__":

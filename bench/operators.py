@@ -19,6 +19,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 
+from goals import at_least, at_most
 from growth import run
 from serve_kit import built, free_port, running
 
@@ -54,7 +55,8 @@ def make_chunks(home: pathlib.Path, binary: str, count: int) -> None:
     # `status` writes nothing there, so the second start differs only in what the page cache has.
     for start in ("first start", "second start"):
         cost = run([binary, "--data-dir", str(home), "status"])
-        print(f"{start} on {count:,} chunks of another program: {cost.processor_seconds:.1f} s of processor time, {cost.megabytes:.0f} MB")
+        verdict = f" ({at_most(cost.processor_seconds, 15)}; {at_most(cost.megabytes, 200)})" if count == 1_000_000 else ""
+        print(f"{start} on {count:,} chunks of another program: {cost.processor_seconds:.1f} s of processor time, {cost.megabytes:.0f} MB{verdict}")
 
 
 def look_ups(client: pathlib.Path, port: int, rounds: int) -> None:
@@ -65,7 +67,8 @@ def look_ups(client: pathlib.Path, port: int, rounds: int) -> None:
         found = load(client, "get", f"127.0.0.1:{port}", 16, 3, find)[0]
         ratios.append(bare / found)
         rates.append(found)
-    print(f"find over HTTP: {spread(rates, ',.0f')} a second, {spread(ratios, '.2f')}x the time of a bare answer")
+    verdict = at_most(statistics.median(ratios), 1.2)
+    print(f"find over HTTP: {spread(rates, ',.0f')} a second, {spread(ratios, '.2f')}x the time of a bare answer ({verdict})")
 
 
 def appends(client: pathlib.Path, port: int, home: pathlib.Path, rounds: int) -> None:
@@ -86,7 +89,8 @@ def appends(client: pathlib.Path, port: int, home: pathlib.Path, rounds: int) ->
     for name, answers in found.items():
         rates, late = [answer[0] for answer in answers], statistics.median(answer[2] for answer in answers)
         ratios = [rate / theirs[0] for rate, theirs in zip(rates, found["Redis Streams"], strict=True)]
-        print(f"durable appends, 64 connections: {name} {spread(rates, ',.0f')} a second, {spread(ratios, '.2f')}x of Redis, p99 {late / 1000:.1f} ms")
+        beside = f"{spread(ratios, '.2f')}x of Redis" + (f" ({at_least(statistics.median(ratios), 1.1)})" if name == "Loghold" else "")
+        print(f"durable appends, 64 connections: {name} {spread(rates, ',.0f')} a second, {beside}, p99 {late / 1000:.1f} ms")
 
 
 def commits(port: int, consumers: int) -> None:
@@ -102,7 +106,8 @@ def commits(port: int, consumers: int) -> None:
     for name in range(consumers):
         commit(name, 1)
     times = sorted(commit(name, 2) for name in range(0, consumers, 4))
-    print(f"a commit beside {consumers:,} consumers: {statistics.median(times):.2f} ms, p99 {times[len(times) * 99 // 100]:.1f} ms")
+    middle = statistics.median(times)
+    print(f"a commit beside {consumers:,} consumers: {middle:.2f} ms ({at_most(middle, 1)}), p99 {times[len(times) * 99 // 100]:.1f} ms")
 
 
 def streams(port: int, process: int, count: int) -> None:
@@ -144,7 +149,7 @@ def idle(process: int, port: int, chunks: int) -> None:
     began, used = time.monotonic(), processor_seconds(process)
     time.sleep(20)
     share = (processor_seconds(process) - used) / (time.monotonic() - began)
-    print(f"idle with {chunks:,} chunks: {share:.2%} of a core, {memory_of(process) / 2**20:.0f} MiB")
+    print(f"idle with {chunks:,} chunks: {share:.2%} of a core ({at_most(round(100 * share, 2), 0.1)}), {memory_of(process) / 2**20:.0f} MiB")
 
 
 def main() -> None:

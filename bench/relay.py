@@ -8,10 +8,12 @@ import argparse
 import json
 import pathlib
 import shutil
+import statistics
 import subprocess
 import tempfile
 import time
 
+from goals import at_least
 from operators import load, spread
 from serve_kit import built, free_port, running
 
@@ -55,7 +57,7 @@ def main() -> None:
                 ours.append(relayed(given.loghold, home, port, number))
         ratios = [own / other for own, other in zip(ours, plain, strict=True)]
         print(f"a plain client: {spread(plain, ',.0f')} records a second")
-        print(f"the relay: {spread(ours, ',.0f')} records a second, {spread(ratios, '.2f')}x of it")
+        print(f"the relay: {spread(ours, ',.0f')} records a second, {spread(ratios, '.2f')}x of it ({at_least(statistics.median(ratios), 0.9)})")
     finally:
         shutil.rmtree(home)
 

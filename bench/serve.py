@@ -109,8 +109,8 @@ def measure(ours: int, theirs: int, pids: tuple[int, int], local: pathlib.Path, 
         return taken
 
     found = in_turns(rounds, {"ours": lambda: whole(ours, pids[0]), "nginx": lambda: whole(theirs, pids[1])})
-    yield ratio(f"{size >> 20} MiB in one answer / nginx", found["ours"], found["nginx"], "s")
-    yield ratio("processor time of the server for it / nginx", processor[ours][1:], [max(0.001, spent) for spent in processor[theirs][1:]], "s")
+    yield ratio(f"{size >> 20} MiB in one answer / nginx", found["ours"], found["nginx"], "s").goal(ratio=1.1)
+    yield ratio("processor time of the server for it / nginx", processor[ours][1:], [max(0.001, spent) for spent in processor[theirs][1:]], "s").goal(ratio=1.5)
     for name, ask in ENGINES.items():
         for query in ("scan", "select"):
             found = in_turns(
@@ -120,7 +120,7 @@ def measure(ours: int, theirs: int, pids: tuple[int, int], local: pathlib.Path, 
                     for place, port in (("ours", ours), ("nginx", theirs), ("path", None))
                 },
             )
-            yield ratio(f"{name} {query} / nginx", found["ours"], found["nginx"], "s")
+            yield ratio(f"{name} {query} / nginx", found["ours"], found["nginx"], "s").goal(ratio=1.05 if query == "scan" else 1.15)
             yield ratio(f"{name} {query} / local path", found["ours"], found["path"], "s")
 
 

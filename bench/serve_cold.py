@@ -17,7 +17,7 @@ CONNECTIONS = 1_000
 OBJECTS, OBJECT_BYTES = 5_000, 200_000_000
 
 
-def misses(daemons: Daemons, files: pathlib.Path, what: str, source: int, rounds: int) -> Iterator[Figure]:
+def misses(daemons: Daemons, files: pathlib.Path, what: str, source: int, rounds: int, goals: dict[str, float]) -> Iterator[Figure]:
     """Measures first reads. Each round reads the same file under a new name."""
     names = itertools.count()
 
@@ -36,7 +36,7 @@ def misses(daemons: Daemons, files: pathlib.Path, what: str, source: int, rounds
                         for place, port in (("ours", port), ("source", source))
                     },
                 )
-                yield ratio(f"first {name} {query} / at the {what}", found["ours"], found["source"], "s")
+                yield ratio(f"first {name} {query} / at the {what}", found["ours"], found["source"], "s").goal(ratio=goals.get(query))
 
 
 def bytes_of_misses(daemons: Daemons, files: pathlib.Path, source: int) -> Iterator[Figure]:
@@ -53,7 +53,7 @@ def bytes_of_misses(daemons: Daemons, files: pathlib.Path, source: int) -> Itera
                     # The rest of a block may arrive a moment later.
                     time.sleep(0.5)
                     sent.append((forwarder.received - before) / 1e6)
-            yield ratio(f"bytes for the first {name} {query} / without", sent[:1], sent[1:], "MB")
+            yield ratio(f"bytes for the first {name} {query} / without", sent[:1], sent[1:], "MB").goal(ratio=1.1)
 
 
 def memory_mb(pid: int) -> float:
@@ -115,12 +115,13 @@ def first_query(daemons: Daemons) -> Iterator[Figure]:
         with daemons.behind("terabyte-cache", source) as (port, _):
             ask(port)
             taken = time.perf_counter() - began
-    yield ratio("first query over 1 TB, from the start / at the source", [taken], [statistics.median(direct)], "s")
+    alone = statistics.median(direct)
+    yield ratio("first query over 1 TB, from the start / at the source", [taken], [alone], "s").goal(ours=round(alone + 1, 2))
 
 
 def measure(daemons: Daemons, files: pathlib.Path, source: int, rounds: int) -> Iterator[Figure]:
-    yield from misses(daemons, files, "source, 10 ms away", Forwarder(source, is_far=True).port, rounds)
-    yield from misses(daemons, files, "source, on this machine", source, rounds)
+    yield from misses(daemons, files, "source, 10 ms away", Forwarder(source, is_far=True).port, rounds, {"scan": 1.1, "select": 1.2})
+    yield from misses(daemons, files, "source, on this machine", source, rounds, {})
     yield from bytes_of_misses(daemons, files, source)
     yield from connections(daemons, files, source)
     yield from first_query(daemons)

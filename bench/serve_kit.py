@@ -18,6 +18,8 @@ import polars
 import pyarrow.dataset  # type: ignore[import-untyped]
 import pyarrow.fs  # type: ignore[import-untyped]
 
+from goals import at_most
+
 KEYS = {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_REGION": "us-east-1", "AWS_ALLOW_HTTP": "true"}
 
 
@@ -173,10 +175,16 @@ class Figure:
     unit: str
     ratio: float
     quartiles: tuple[float, float]
+    verdicts: tuple[str, ...] = ()
+
+    def goal(self, *, ratio: float | None = None, ours: float | None = None, other: float | None = None) -> "Figure":
+        """Returns the figure with a verdict for each of its values that is given an upper bound."""
+        bounds = [(self.ratio, ratio), (self.ours, ours), (self.other, other)]
+        return dataclasses.replace(self, verdicts=tuple(at_most(value, bound) for value, bound in bounds if bound is not None))
 
     def line(self) -> str:
         low, high = self.quartiles
-        return f"{self.case:48} {self.ratio:5}x ({low} to {high})  {self.ours} {self.unit}, beside {self.other}"
+        return "; ".join([f"{self.case:48} {self.ratio:5}x ({low} to {high})  {self.ours} {self.unit}, beside {self.other}", *self.verdicts])
 
 
 def ratio(name: str, ours: list[float], theirs: list[float], unit: str) -> Figure:

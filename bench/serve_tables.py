@@ -18,7 +18,8 @@ from typing import IO
 from serve_kit import Daemons, Figure, free_port, ratio, running
 
 RECORDS_A_SECOND = 1_000
-CHUNKS = [300, 3_000, 100_000]
+# The numbers of chunks, each with the goal for the milliseconds in which the table is described.
+CHUNKS = {300: 10, 3_000: 20, 100_000: 100}
 # A glob over more files takes minutes.
 GLOB_MAX = 3_000
 LOOKS = 200
@@ -134,7 +135,8 @@ def fresh_records(daemons: Daemons, looks: int, source: str) -> Figure:
     middle, late = statistics.median(times[1:]), statistics.quantiles(times[1:], n=100)[98]
     way = "the catalog" if source == TABLE else "a glob"
     name = f"append to SELECT by {way} at 1,000 a second, p99 and p50"
-    return Figure(name, round(late, 1), round(middle, 1), "ms", round(late / middle, 2), (0, 0))
+    figure = Figure(name, round(late, 1), round(middle, 1), "ms", round(late / middle, 2), (0, 0))
+    return figure.goal(ours=100, other=50) if source == TABLE else figure
 
 
 def of_table(port: int) -> float:
@@ -169,7 +171,7 @@ def one_block(daemons: Daemons, home: pathlib.Path, chunks: int) -> Iterator[Fig
             subprocess.run(append, input=b'{"n": 1}\n', check=True, stdout=subprocess.DEVNULL)
             times.append(of_table(port))
         late = statistics.quantiles(times, n=100)[98]
-        yield ratio(f"table of {chunks:,} chunks described, p50 / p99", [statistics.median(times)], [late], "ms")
+        yield ratio(f"table of {chunks:,} chunks described, p50 / p99", [statistics.median(times)], [late], "ms").goal(ours=CHUNKS[chunks])
         yield ratio(f"table of {chunks:,} chunks described, p50 / the first time", [statistics.median(times)], [first], "ms")
         asked: dict[str, list[float]] = {}
         for source in [TABLE, GLOB] if chunks <= GLOB_MAX else [TABLE]:
@@ -209,7 +211,7 @@ def large_head(daemons: Daemons, home: pathlib.Path) -> Figure:
             subprocess.run(append, input=b'{"n": 1}\n', check=True, stdout=subprocess.DEVNULL)
             of_table(port)
         each = (processor_ms(pid) - first) / LOOKS
-    return ratio("500 MB unsealed: processor time of a load / of the first", [each], [first], "ms")
+    return ratio("500 MB unsealed: processor time of a load / of the first", [each], [first], "ms").goal(ours=10)
 
 
 def measure(daemons: Daemons, rounds: int) -> Iterator[Figure]:

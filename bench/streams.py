@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import streams_rivals as rivals
+from goals import at_most
 from operators import spread
 from serve_kit import ask, free_port, in_turns, processor_seconds, running, stay_on_this_machine
 from serve_tables import Engine
@@ -27,6 +28,9 @@ BATCH, LARGE_BATCH = 1_000, 100_000
 # Longer than a burst, so that only its last chunk is cut by age.
 SEAL_AFTER = "4s"
 RECORDS_A_SECOND, LOOK_SECONDS = 100_000, 20
+# The goals for flat events in one stream: the processor time beside that of each rival, and the memory.
+GOALS = {"ClickHouse with the same batches": 0.3, "ClickHouse with batches of 100,000": 0.8, "DuckDB's COPY of the whole file": 1.5}
+MIB_MAX = 128
 QUERIES = {
     "a condition on two columns": "{} WHERE country = 'DE' AND amount > 50",
     "a search in texts": "{} WHERE page LIKE '%/77%'",
@@ -98,7 +102,7 @@ def loghold(binary: str, work: Work, memory: list[float]) -> float:
         return processor_seconds(served.pid) - began
 
 
-def compare(name: str, binary: str, work: Work, rounds: int) -> None:
+def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = False) -> None:
     memory: list[float] = []
     measures: dict[str, Callable[[], float]] = {
         "Loghold": lambda: loghold(binary, work, memory),
@@ -113,9 +117,12 @@ def compare(name: str, binary: str, work: Work, rounds: int) -> None:
         print("PostgreSQL is left out: apt-get install postgresql")
     seconds = in_turns(rounds, measures)
     ours = seconds.pop("Loghold")
-    print(f"{name}: {spread(ours, '.2f')} s of processor time, and {spread(memory, '.0f')} MiB")
+    verdict = f" ({at_most(statistics.median(memory), MIB_MAX)})" if has_goals else ""
+    print(f"{name}: {spread(ours, '.2f')} s of processor time, and {spread(memory, '.0f')} MiB{verdict}")
     for rival, theirs in seconds.items():
-        print(f"  {spread([one / other for one, other in zip(ours, theirs, strict=True)], '.2f')}x of {rival}, {spread(theirs, '.2f')} s", flush=True)
+        ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
+        verdict = f" ({at_most(statistics.median(ratios), GOALS[rival])})" if has_goals and rival in GOALS else ""
+        print(f"  {spread(ratios, '.2f')}x of {rival}, {spread(theirs, '.2f')} s{verdict}", flush=True)
 
 
 def burst(binary: str, work: Work) -> None:
@@ -128,7 +135,8 @@ def burst(binary: str, work: Work) -> None:
             waiting.append(served.unsealed())
         rate = 10 * FLAT_EVENTS / (time.monotonic() - began)
         served.wait_until_idle()
-        print(f"ten times the events: {rate:,.0f} a second, {processor_seconds(served.pid):.1f} s of processor time, and {served.peak_mib():.0f} MiB")
+        seconds, memory = processor_seconds(served.pid), served.peak_mib()
+    print(f"ten times the events: {rate:,.0f} a second, {seconds:.1f} s of processor time, and {memory:.0f} MiB ({at_most(memory, MIB_MAX)})")
     print(f"  unsealed after each million: {', '.join(f'{count:,}' for count in waiting)}", flush=True)
 
 
@@ -155,7 +163,8 @@ def freshness(binary: str, work: Work) -> None:
                 times.append((engine.ask(f"_record = {count * BATCH}", 1) - sent[count - 1]) * 1000)
         engine.close()
     p99 = statistics.quantiles(times, n=100)[98]
-    print(f"append to row in DuckDB at {RECORDS_A_SECOND:,} records a second: {statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99)", flush=True)
+    took = f"{statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99; {at_most(p99, 50)})"
+    print(f"append to row in DuckDB at {RECORDS_A_SECOND:,} records a second: {took}", flush=True)
 
 
 def queries(binary: str, work: Work, rounds: int) -> None:
@@ -173,7 +182,8 @@ def queries(binary: str, work: Work, rounds: int) -> None:
 
             times = in_turns(5 * rounds, {place: functools.partial(milliseconds, engine) for place, engine in engines.items()})
             ratios = [one / other for one, other in zip(times["table"], times["file"], strict=True)]
-            print(f"{name}: {statistics.median(times['table']):.0f} ms, {spread(ratios, '.2f')}x of one local file", flush=True)
+            verdict = at_most(statistics.median(ratios), 1.3)
+            print(f"{name}: {statistics.median(times['table']):.0f} ms, {spread(ratios, '.2f')}x of one local file ({verdict})", flush=True)
             for engine in engines.values():
                 engine.close()
 
@@ -194,7 +204,7 @@ def main() -> None:
             events = given.nested.read_bytes().strip() + b"\n"
             nested.file.write_bytes(events * max(1, NESTED_BYTES // len(events)))
         parts: dict[str, Callable[[], None]] = {
-            "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds),
+            "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, has_goals=True),
             "nested": lambda: compare("nested events", given.loghold, nested, given.rounds) if given.nested else print("nested events need --nested FILE"),
             "many": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
             "burst": lambda: burst(given.loghold, flat),

@@ -15,11 +15,12 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
+from goals import at_most
 from serve_kit import built, free_port, running
 from serve_tables import Engine
 
 STREAM = "clicks"
-BYTES_MAX, FILES_MAX, GROWTH_MAX = 1.2, 200, 1.5
+BYTES_MAX, FILES_MAX, MERGES_MAX, GROWTH_MAX = 1.2, 200, 4, 1.5
 QUERIES = 15
 
 
@@ -76,10 +77,6 @@ def measure(binary: str, played: Played) -> tuple[float, float, float, float]:
     return start, times[0], statistics.median(times[1:]), int(re.findall(r"VmRSS:\s+(\d+)", status)[0]) / 1024
 
 
-def verdict(value: float, most: float) -> str:
-    return f"goal {most}, {'met' if value <= most else 'MISSED'}"
-
-
 def report(options: argparse.Namespace, home: pathlib.Path, days: int, rate: int, hours_in_log: int) -> None:
     print(f"{days} days of {rate:,} records a minute", flush=True)
     last, first = (play(options, home / name, length, rate, hours_in_log) for name, length in (("last", days), ("first", 1)))
@@ -89,16 +86,16 @@ def report(options: argparse.Namespace, home: pathlib.Path, days: int, rate: int
         table = ask(api, "")
     stored, files = sum(sizes) / table["bytes"], sum(path.suffix == ".parquet" for path in objects)
     print(f"  live: {table['rows']:,} rows, {table['bytes'] / 1e6:,.1f} MB in {table['chunks']} chunks")
-    print(f"  a row was merged {last.merged / last.records:.2f} times")
-    print(f"  stored: {stored:.3f} times the live bytes ({verdict(stored, BYTES_MAX)})")
-    print(f"  Parquet files: {files} ({verdict(files, FILES_MAX)}); other objects: {len(objects) - files:,}, of which {sizes.count(0):,} are empty")
+    print(f"  a row was merged {last.merged / last.records:.2f} times ({at_most(last.merged / last.records, MERGES_MAX)})")
+    print(f"  stored: {stored:.3f} times the live bytes ({at_most(stored, BYTES_MAX)})")
+    print(f"  Parquet files: {files} ({at_most(files, FILES_MAX)}); other objects: {len(objects) - files:,}, of which {sizes.count(0):,} are empty")
     rounds = [[measure(options.loghold, played) for played in (first, last)] for _ in range(options.rounds)]
     figures = [("start, ms", 1000), ("first query for the last hour, ms", 1000), ("later ones, ms", 1000), ("memory, MiB", 1)]
     for place, (name, scale) in enumerate(figures):
         before, after = (scale * statistics.median(pair[side][place] for pair in rounds) for side in (0, 1))
         ratios = sorted(pair[1][place] / pair[0][place] for pair in rounds)
         ratio = statistics.median(ratios)
-        growth = f"{ratio:.2f}x ({ratios[0]:.2f}-{ratios[-1]:.2f}; {verdict(ratio, GROWTH_MAX)})"
+        growth = f"{ratio:.2f}x ({ratios[0]:.2f}-{ratios[-1]:.2f}; {at_most(ratio, GROWTH_MAX)})"
         print(f"  {name}: {before:.1f} after a day, {after:.1f} at the end; {growth}", flush=True)
 
 

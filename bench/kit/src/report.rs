@@ -162,8 +162,15 @@ impl Sheet {
         let best =
             rivals.map(|line| (summary(&line.values).0, line)).filter(|(median, _)| median.is_finite());
         let best = best.max_by(|(left, _), (right, _)| left.total_cmp(right));
-        if let Some((own, (_, best))) = self.line(what, who).zip(best) {
-            let values = own.values.iter().zip(&best.values).map(|(own, best)| own / best).collect();
+        if let Some(best) = best.map(|(_, line)| line.who.clone()) {
+            self.beside_rival((what, who), &best, ratio);
+        }
+    }
+
+    /// Adds a line with the name `ratio`: a contestant's rates as multiples of those of one rival.
+    pub fn beside_rival(&mut self, (what, who): (&str, &str), rival: &str, ratio: &str) {
+        if let Some((own, rival)) = self.line(what, who).zip(self.line(what, rival)) {
+            let values = own.values.iter().zip(&rival.values).map(|(own, rival)| own / rival).collect();
             self.lines.push(Line { what: ratio.to_owned(), who: who.to_owned(), unit: "x", values });
         }
     }

@@ -48,13 +48,15 @@ struct Part<'a> {
 }
 
 /// Our largest allowed time as a multiple of the fastest rival's (and of `cp`'s), of the ideal, and of the
-/// bare loop's. `cpu_to_floor` is about processor time.
+/// bare loop's. The fields that begin with `cpu` are about processor time.
 #[derive(Clone, Copy, Default)]
 struct Goals {
     to_fastest: Option<f64>,
     to_ideal: Option<f64>,
     to_floor: Option<f64>,
+    to_rival: Option<(&'static str, f64)>,
     cpu_to_floor: Option<f64>,
+    cpu_to_rival: Option<(&'static str, f64)>,
 }
 
 struct Runs {
@@ -73,14 +75,16 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Outcome<()> {
     let far: Vec<Chunk> =
         (0..6).map(|number| Chunk::real(number, options.scaled(103_000_000)).with_digests()).collect();
     let same = Goals { to_fastest: Some(1.0), ..Goals::default() };
+    let beside_rclone =
+        Goals { to_rival: Some(("rclone", 0.8)), cpu_to_rival: Some(("rclone", 1.0)), ..same };
     let name = "2 GB without digests, http";
     if options.wants(name) {
         let files = options.shared.dir.join("site-2-GB");
-        over_nginx(name, &plain, &files, Goals { to_fastest: Some(0.8), ..same }, options, report)?;
+        over_nginx(name, &plain, &files, Goals { to_fastest: Some(0.8), ..beside_rclone }, options, report)?;
     }
     for (name, chunks, goals) in [
-        ("2 GB", &large, Goals { cpu_to_floor: Some(1.35), ..same }),
-        ("small files", &small, Goals { to_floor: Some(1.3), ..same }),
+        ("2 GB", &large, Goals { cpu_to_floor: Some(1.35), ..beside_rclone }),
+        ("small files", &small, Goals { to_floor: Some(1.3), cpu_to_rival: Some(("curl", 1.2)), ..same }),
     ] {
         let files = options.shared.dir.join(format!("site-{}", name.replace(' ', "-")));
         if options.wants(&format!("{name}, http")) {
@@ -332,12 +336,13 @@ fn show(part: &Part<'_>, all: &[Runs], report: &mut Report) {
             report.add(cpu());
             continue;
         }
-        show_ours((part, &new, &cpu), Bases { fastest, copied, floors: [floor(0), floor(1)] }, report);
+        show_ours((part, &new, &cpu), Bases { all, fastest, copied, floors: [floor(0), floor(1)] }, report);
     }
 }
 
 /// The results that ours are compared with.
 struct Bases<'a> {
+    all: &'a [Runs],
     fastest: Option<&'a Runs>,
     copied: Option<&'a Runs>,
     floors: [Option<&'a Runs>; 2],
@@ -359,10 +364,16 @@ fn show_ours((part, wall, cpu): (&Part<'_>, Make<'_>, Make<'_>), bases: Bases<'_
     let goals = part.goals;
     let named = |runs: &'_ Runs| (runs.wall_s(), runs.who.clone());
     let [bare, digesting] = bases.floors;
+    let rival = |goal: Option<(&str, f64)>| {
+        let (who, bound) = goal?;
+        Some((bases.all.iter().find(|each| each.who == who && !each.runs.is_empty())?, bound))
+    };
+    let (of_wall, of_cpu) = (rival(goals.to_rival), rival(goals.cpu_to_rival));
     let mut is_shown = false;
     for (base, bound) in [
         (bases.fastest.map(named), goals.to_fastest),
         (bases.copied.map(named), goals.to_fastest),
+        of_wall.map(|(runs, bound)| (named(runs), bound)).unzip(),
         (part.ideal_s.map(|ideal_s| (ideal_s, "ideal".to_owned())), goals.to_ideal),
         (digesting.map(named), goals.to_floor),
     ] {
@@ -382,6 +393,9 @@ fn show_ours((part, wall, cpu): (&Part<'_>, Make<'_>, Make<'_>), bases: Bases<'_
         }
         _ => cpu(),
     });
+    if let Some((rival, bound)) = of_cpu {
+        report.add(cpu().beside_goal(rival.cpu_s() / gigabytes, &rival.who, Goal::AtMost(bound)));
+    }
     if let Some(digesting) = digesting {
         report.add(cpu().beside(digesting.cpu_s() / gigabytes, &digesting.who));
     }

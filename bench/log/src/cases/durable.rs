@@ -14,9 +14,9 @@ use crate::machine::{percentile, seconds_since};
 use crate::records::{RECORD_BYTES, Records};
 use crate::report::{Bound, Sheet};
 use crate::rivals::group::Group;
-use crate::rivals::loghold::{FORMAT_2, Loghold};
+use crate::rivals::loghold::{FORMAT_1, FORMAT_2, Loghold};
 use crate::rivals::lone::Lone;
-use crate::rivals::{Ability, Peer, Purpose, Rival, all, durable, left_out};
+use crate::rivals::{Ability, Peer, Purpose, Rival, all, durable, left_out, raft_engine};
 
 /// The number of appends that the single thread keeps in flight.
 const IN_FLIGHT: usize = 1_024;
@@ -53,6 +53,11 @@ pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
             what.to_owned()
         };
         sheet.goal(goal, (&judged, FORMAT_2), Bound::AtLeast(bound));
+        if matches!(load, Load::Threads(2..)) {
+            let ratio = format!("{what}, format 1 beside raft-engine");
+            sheet.beside_rival((what, FORMAT_1), raft_engine::NAME, &ratio);
+            sheet.goal(goal, (&ratio, FORMAT_1), Bound::AtLeast(1.0));
+        }
     }
     for reason in left_out(options) {
         sheet.remark(reason);

@@ -10,7 +10,7 @@ use super::fresh;
 use crate::Outcome;
 use crate::args::Options;
 use crate::machine::{percentile, space};
-use crate::report::Sheet;
+use crate::report::{Bound, Sheet};
 
 const LOGS: u64 = 1_000;
 
@@ -50,13 +50,9 @@ pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     for ((what, unit), (after, before)) in names.into_iter().zip(costs()?.into_iter().zip(before)) {
         sheet.put(0, &format!("{what} of {count} idle logs"), WHO, unit, after - before);
     }
-    sheet.put(
-        0,
-        &format!("disk of {count} idle logs"),
-        WHO,
-        "MiB",
-        space(&dir)?.1 as f64 / f64::from(1 << 20),
-    );
+    let disk = format!("disk of {count} idle logs");
+    sheet.put(0, &disk, WHO, "MiB", space(&dir)?.1 as f64 / f64::from(1 << 20));
+    sheet.goal("G19", (&disk, WHO), Bound::AtMost(count as f64));
     let (mut appends, mut rests) = (Vec::new(), Vec::new());
     for log in &logs {
         appends.push(micros(|| log.append(TypeNo(1), &RECORD).map(drop))?);

@@ -9,7 +9,7 @@ use crate::machine::{remove_dir, seconds_since};
 use crate::raw::Indexed;
 use crate::records::{RECORD_BYTES, Records, random_numbers};
 use crate::report::{Bound, Sheet};
-use crate::rivals::loghold::{FORMAT_2, Loghold};
+use crate::rivals::loghold::{FORMAT_1, FORMAT_2, Loghold};
 use crate::rivals::{Ability, Rival, all};
 
 const WHAT: &str = "read a record by its id";
@@ -46,6 +46,7 @@ pub(crate) fn run(options: &Options, sheet: &mut Sheet) -> Outcome<()> {
     drop(peers);
     sheet.beside(WHAT, WHAT, BASE);
     sheet.goal("G9", (WHAT, FORMAT_2), Bound::AtMost(0.25));
+    sheet.goal("G9", (WHAT, FORMAT_1), Bound::AtMost(1.5));
     sheet.remark("raw reads check nothing; okaywal opens the file for each read");
     remove_dir(&dir)
 }

@@ -16,7 +16,7 @@ pub(crate) mod loghold;
 pub(crate) mod lone;
 mod nats;
 mod okaywal;
-mod raft_engine;
+pub(crate) mod raft_engine;
 mod redb;
 mod redis;
 mod walrus;

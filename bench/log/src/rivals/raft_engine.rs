@@ -10,6 +10,8 @@ use super::{Ability, Peer, Purpose, Rival};
 use crate::Outcome;
 use crate::records::Records;
 
+pub(crate) const NAME: &str = "raft-engine 0.4.2";
+
 /// The group of all records but those of durable appends.
 const GROUP: u64 = 1;
 
@@ -42,7 +44,7 @@ struct Open {
 
 impl Rival for RaftEngine {
     fn name(&self) -> &'static str {
-        "raft-engine 0.4.2"
+        NAME
     }
 
     fn abilities(&self) -> &'static [Ability] {
