@@ -211,6 +211,10 @@ impl IndexFile {
         (crc32(&body) == self.head.body_crc).then_some(body)
     }
 
+    pub(crate) fn release(&self) {
+        self.map.release();
+    }
+
     /// Returns true if records can be found only by their batches.
     pub(crate) fn is_batched(&self) -> bool {
         self.head.flags & IS_BATCHED != 0

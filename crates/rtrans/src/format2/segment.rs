@@ -160,6 +160,14 @@ impl Segment {
         }
     }
 
+    /// Stops counting the file and its index as memory of this process, until they are read again.
+    pub(crate) fn release(&self) {
+        self.map.release();
+        if let Some(index) = self.index() {
+            index.release();
+        }
+    }
+
     /// Returns the id after the last record of the file.
     pub(crate) fn next(&self) -> u64 {
         let count = self.table().count();

@@ -178,7 +178,7 @@ impl SegmentSet {
     /// Stops counting the mapped files as memory of this process, until they are read again.
     pub(crate) fn release(&self) {
         self.passed.store(0, Ordering::Relaxed);
-        self.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.map.release());
+        self.line().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.release());
     }
 
     /// Adds the first of the records that have these types, about [`RUN_BYTES`] at most. At least one is added,

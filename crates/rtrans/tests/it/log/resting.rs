@@ -69,6 +69,31 @@ fn the_thread_of_an_idle_log_ends_and_the_next_ticket_starts_another() {
     assert_ne!(threads[0], threads[1]);
 }
 
+/// Returns how many KiB of a mapped file count as memory of this process.
+fn resident_kib(file: &Path) -> u64 {
+    let maps = fs::read_to_string("/proc/self/smaps").unwrap();
+    let of_file = maps.lines().skip_while(|line| !line.ends_with(file.to_str().unwrap()));
+    let mut sizes = of_file.filter_map(|line| line.strip_prefix("Rss:")?.trim().strip_suffix(" kB"));
+    sizes.next().expect("the file is mapped").parse().unwrap()
+}
+
+#[test]
+fn files_that_were_read_in_passing_leave_the_memory_with_their_indexes() {
+    let dir = tempfile::tempdir().unwrap();
+    let parameters = Parameters { max_size_data_file: 1 << 20, ..Parameters::format_2() };
+    let log = Log::open(dir.path(), Options { parameters: Some(parameters), ..small() }).unwrap();
+    for _ in 0..1_200 {
+        log.append_at(Level::Os, TypeNo(1), &[7; 10_000]).unwrap();
+    }
+    log.close().unwrap();
+    let reader = Reader::open(dir.path()).unwrap();
+    let early = ["1/data.2", "1/index.2"].map(|name| dir.path().canonicalize().unwrap().join(name));
+    assert!(reader.batches(..).all(|batch| batch.is_ok()));
+    assert!(early.iter().all(|file| resident_kib(file) > 0));
+    assert!(reader.batches(..).in_passing().all(|batch| batch.is_ok()));
+    assert_eq!(early.map(|file| resident_kib(&file)), [0, 0]);
+}
+
 #[test]
 fn a_resting_log_has_no_handles_and_continues_with_the_next_call() {
     for options in with_threads() {
