@@ -11,7 +11,7 @@
 //! | [`Sendable`], [`send_file`] | a file's bytes on their way to a socket, without a copy |
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
-//! | [`share_arenas`] | how much freed memory the process keeps |
+//! | [`tune_allocator`] | how much freed memory the process keeps |
 //! | [`mount_point`] | where the file system of a path is mounted |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
 //! | [`sim::SimDisk`], [`sim::ManualClock`] | the twins: power cuts, torn writes, failing calls, a clock moved by hand |
@@ -31,7 +31,7 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
-pub use arenas::share_arenas;
+pub use allocator::tune_allocator;
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
 pub use disk::{Disk, Entry, Kind, Space, Stat};
@@ -53,7 +53,7 @@ pub use watch::Watch;
 #[cfg(not(target_os = "linux"))]
 compile_error!("host uses Linux system calls (openat2, renameat2, syncfs); no other system is supported yet");
 
-mod arenas;
+mod allocator;
 mod blocks;
 mod clock;
 mod disk;

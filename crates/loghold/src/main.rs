@@ -50,7 +50,7 @@ use crate::exit::Outcome;
 
 fn main() -> ExitCode {
     host::survive_size_limit();
-    host::share_arenas();
+    host::tune_allocator();
     match run().map_err(size_limit::explained) {
         Ok(code) => code,
         Err(failure) => {

@@ -137,9 +137,9 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the one timer of a connection, which the deadlines of its requests share",
     },
     Allowed {
-        file: "crates/host/src/arenas.rs",
+        file: "crates/host/src/allocator.rs",
         kinds: &[Unsafe],
-        reason: "the one call that limits the arenas of the allocator",
+        reason: "the one call that changes the settings of the allocator",
     },
     Allowed {
         file: "crates/host/src/size_limit.rs",
