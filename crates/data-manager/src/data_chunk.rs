@@ -93,10 +93,7 @@ pub fn hex_id(id: &[u8; 32]) -> String {
     let mut digits = [0; 64];
     // The buffer has room for all digits, so this cannot fail.
     hex::encode_to_slice(id, &mut digits).unwrap_or_default();
-    let mut text = String::with_capacity(66);
-    text.push_str("0x");
-    text.extend(digits.map(char::from));
-    text
+    ["0x", str::from_utf8(&digits).unwrap_or_default()].concat()
 }
 
 /// Serialises ids as [`hex_id`] writes them.

@@ -4,9 +4,14 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use arrayvec::ArrayVec;
 use host::{is_sendable, send_file};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+
+/// The parts of a response up to this size are copied into one. The kernel takes a `send` in less time than a `writev`,
+/// which passes through its checks for files.
+const JOINED_BYTES_MAX: usize = 1024;
 
 /// A TCP connection. It sends the bytes of a [`host::Sendable`] without a copy.
 #[derive(Debug)]
@@ -35,7 +40,11 @@ impl AsyncWrite for Socket {
         let is_file = |part: &IoSlice<'_>| !part.is_empty() && is_sendable(part);
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
         let Some(file) = rest.first().filter(|_| others.iter().all(|part| part.is_empty())) else {
-            return Pin::new(&mut self.0).poll_write_vectored(task, others);
+            let mut joined = ArrayVec::<u8, JOINED_BYTES_MAX>::new();
+            return match others.iter().try_for_each(|part| joined.try_extend_from_slice(part)) {
+                Ok(()) => Pin::new(&mut self.0).poll_write(task, &joined),
+                Err(_) => Pin::new(&mut self.0).poll_write_vectored(task, others),
+            };
         };
         loop {
             ready!(self.0.poll_write_ready(task))?;

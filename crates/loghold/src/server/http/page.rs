@@ -36,7 +36,7 @@ const FILES: [(&str, &str, &[u8]); 17] = [
 
 /// Returns the page's file at this path, if there is one.
 pub(super) fn file(path: &str) -> Option<Response<Body>> {
-    let (_, kind, content) = FILES.into_iter().find(|(known, ..)| *known == path)?;
+    let (_, kind, content) = *FILES.iter().find(|(known, ..)| *known == path)?;
     let mut answer = text(kind, Bytes::from_static(content));
     answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     Some(answer)

@@ -48,6 +48,8 @@ pub(super) struct Route {
     pub(super) method: Method,
     /// Names in braces are parameters.
     pub(super) path: &'static str,
+    /// Those names.
+    in_path: Vec<&'static str>,
     pub(super) what: &'static str,
     /// `None` for a probe, which anybody may send.
     pub(super) scope: Option<Scope>,
@@ -125,6 +127,7 @@ impl Path {
         Route {
             method,
             path,
+            in_path: path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect(),
             what,
             scope,
             parameters,
@@ -176,7 +179,7 @@ impl Route {
         let Caller(client, scopes) =
             head.extensions.get().copied().unwrap_or(Caller(Client::Anybody, Scopes::default()));
         let mut given = head.uri.query().map_or_else(|| Ok(Map::new()), |query| self.given(query))?;
-        if self.path.contains('{') {
+        if !self.in_path.is_empty() {
             // This extractor waits for nothing.
             let named = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
             let named = named.and_then(Result::ok).ok_or_else(not_utf8)?;
@@ -217,9 +220,11 @@ impl Route {
     /// Returns the texts of the parameters in a query. Those that may be repeated are arrays.
     fn given(&self, query: &str) -> Result<Map<String, Value>, Problem> {
         // Invalid bytes would be replaced below, and the value would be another one.
-        percent_decode_str(query).decode_utf8().map_err(|_| not_utf8())?;
+        if query.contains('%') {
+            percent_decode_str(query).decode_utf8().map_err(|_| not_utf8())?;
+        }
         // This is what `force=$FORCE` becomes if the variable is not set, and records would be lost by it.
-        if query.split('&').any(|pair| pair == "force=") {
+        if query.as_bytes().split(|byte| *byte == b'&').any(|pair| pair == b"force=") {
             return Err(Problem::invalid("force has an empty value: it is true or false"));
         }
         let mut given = Map::new();
@@ -251,9 +256,7 @@ impl Route {
     }
 
     pub(super) fn is_in_path(&self, parameter: &str) -> bool {
-        self.path
-            .split('/')
-            .any(|part| part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) == Some(parameter))
+        self.in_path.contains(&parameter)
     }
 
     /// Fails if a header asks for something that this route does not do.
