@@ -51,7 +51,15 @@ pub(crate) fn run(options: &Options, report: &mut Report) -> Outcome<()> {
 
 fn in_memory(trial: &Trial, options: &Options, report: &mut Report) -> Outcome<()> {
     let counts = RESIDENTS.map(|count| if count == 0 { 0 } else { options.scaled(count) });
-    let theirs = on("memory", &options.memory.join("fill"), &counts, trial, options, report)?;
+    let dir = options.memory.join("fill");
+    machine::fresh_dir(&dir)?;
+    // Without inodes the downloads would fail for ten minutes. Both contestants have a directory for each chunk.
+    let needed = counts.iter().max().map_or(0, |most| most * (2 * (NAMES.len() as u64 + 1) + 1));
+    if machine::free_inodes(&dir) < needed {
+        let what = format!("{} has fewer than {needed} free inodes", dir.display());
+        return Err(format!("{what}: `bench hold clean` removes what other cases have kept there").into());
+    }
+    let theirs = on("memory", &dir, &counts, trial, options, report)?;
     let (Some(first), Some((count, last))) = (theirs.first(), theirs.get(3)) else { return Ok(()) };
     if options.shared.scale < 1.0 {
         return Ok(());
