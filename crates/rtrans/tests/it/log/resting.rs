@@ -87,7 +87,7 @@ fn files_that_were_read_in_passing_leave_the_memory_with_their_indexes() {
     }
     log.close().unwrap();
     let reader = Reader::open(dir.path()).unwrap();
-    let early = ["1/data.2", "1/index.2"].map(|name| dir.path().canonicalize().unwrap().join(name));
+    let early = ["0/data.2", "0/index.2"].map(|name| dir.path().canonicalize().unwrap().join(name));
     assert!(reader.batches(..).all(|batch| batch.is_ok()));
     assert!(early.iter().all(|file| resident_kib(file) > 0));
     assert!(reader.batches(..).in_passing().all(|batch| batch.is_ok()));
