@@ -1,7 +1,7 @@
 //! The settings of the C library's allocator.
 
-/// Keeps glibc's allocator from holding on to memory that a long run has freed. A setting that the environment has is
-/// left as it is.
+/// Keeps glibc's allocator from holding on to memory that a long run has freed. A setting whose own variable is set,
+/// such as `MALLOC_ARENA_MAX`, is left as it is.
 ///
 /// Call this when a program starts, before it has threads.
 pub fn tune_allocator() {
