@@ -166,7 +166,7 @@ impl History {
             // A later list has confirmed the version, and this answer has the headers for it.
             let same = self.shown.as_mut().filter(|kept| !kept.is_described && is_described);
             if let Some(kept) = same.filter(|kept| is_alike(&kept.version.meta, &found.meta)) {
-                kept.version = Arc::new(Version { content: Arc::clone(&kept.version.content), ..found });
+                kept.version = Arc::new(found.with_content_of(&kept.version));
                 kept.is_described = true;
             }
             return;
@@ -187,12 +187,8 @@ impl History {
             Some(kept) if !is_described && is_alike(&kept.version.meta, &found.meta) => kept,
             Some(kept) => {
                 let stored = if is_described { found.stored } else { kept.version.stored.clone() };
-                let content = Arc::clone(&kept.version.content);
-                Kept {
-                    version: Arc::new(Version { meta: found.meta, stored, content }),
-                    is_described,
-                    ..kept
-                }
+                let version = Arc::new(Version::new(found.meta, stored).with_content_of(&kept.version));
+                Kept { version, is_described, ..kept }
             }
             None => {
                 let (version, read) = (Arc::new(found), Duration::ZERO);

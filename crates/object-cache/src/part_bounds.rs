@@ -21,18 +21,22 @@ pub(crate) struct PartBounds {
 }
 
 impl PartBounds {
-    /// Reads a footer. `last` returns the last bytes of the file, or `None` if they are lost.
-    pub(crate) async fn read<E, F>(size: u64, last: impl Fn(u64) -> F) -> Result<PartBounds, E>
+    /// Reads a footer. `last` returns the last bytes of the file. The result is `None` if it lacks some of the footer.
+    pub(crate) async fn read<E, F>(size: u64, last: impl Fn(u64) -> F) -> Result<Option<PartBounds>, E>
     where
         F: Future<Output = Result<Option<Bytes>, E>>,
     {
         let mut reader = ParquetMetaDataReader::new().with_offset_index_policy(PageIndexPolicy::Optional);
-        let Some(mut tail) = last(size.min(TAIL_BYTES)).await? else { return Ok(PartBounds::default()) };
+        let Some(mut tail) = last(size.min(TAIL_BYTES)).await? else { return Ok(None) };
+        let mut lacks_bytes = false;
         while let Err(ParquetError::NeedMoreData(bytes)) = reader.try_parse_sized(&tail, size)
             && (tail.len() as u64 + 1..=FOOTER_BYTES_MAX.min(size)).contains(&(bytes as u64))
         {
             // Without these bytes the column chunks may be known, but the pages are not.
-            let Some(more) = last(bytes as u64).await? else { break };
+            let Some(more) = last(bytes as u64).await? else {
+                lacks_bytes = true;
+                break;
+            };
             tail = more;
         }
         let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
@@ -43,7 +47,7 @@ impl PartBounds {
             bounds.starts.insert(end.saturating_sub(u32::from_le_bytes(len).into()));
             bounds.ends.insert(end);
         }
-        Ok(bounds)
+        Ok((bounds.is_parquet() || !lacks_bytes).then_some(bounds))
     }
 
     fn of(metadata: &ParquetMetaData) -> PartBounds {
@@ -131,7 +135,7 @@ mod tests {
     }
 
     /// Reads the bounds of a file, if its bytes are there.
-    fn bounds(file: Option<&Bytes>, size: usize) -> PartBounds {
+    fn bounds(file: Option<&Bytes>, size: usize) -> Option<PartBounds> {
         let last = |len: u64| {
             ready(Ok::<_, ()>(file.map(|file| file.slice(size - usize::try_from(len).unwrap()..))))
         };
@@ -140,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_file_says_where_its_column_chunks_and_pages_are() {
-        let [two, three] = [file(2), file(3)].map(|file| bounds(Some(&file), file.len()));
+        let [two, three] = [file(2), file(3)].map(|file| bounds(Some(&file), file.len()).unwrap());
         assert!(three.starts.len() >= 6 && three.ends.contains(&(file(3).len() as u64 - 8)), "{three:?}");
         let end = *three.starts.iter().nth(1).unwrap();
         let fits = [4..end, end..end + 1, 5..end + 1].map(|range| three.fit(&range));
@@ -151,8 +155,8 @@ mod tests {
 
     #[test]
     fn what_is_no_parquet_or_is_not_here_has_no_parts() {
-        assert!(!bounds(Some(&Bytes::from_static(b"a,b\n1,2\n\n")), 9).is_parquet());
-        assert!(!bounds(None, 9).is_parquet());
+        assert!(!bounds(Some(&Bytes::from_static(b"a,b\n1,2\n\n")), 9).unwrap().is_parquet());
+        assert_eq!(bounds(None, 9), None);
         let mut damaged = file(2).to_vec();
         let footer = damaged.len() - 200;
         for at in footer..damaged.len() - 4 {

@@ -231,9 +231,11 @@ impl Reading {
         if !entry.is_coming(self.at) {
             return false;
         }
-        // A slow reader holds up this one only once. A slow store would not be faster with a second request.
-        self.is_impatient =
-            tokio::time::timeout(COMING_MAX, moved).await.is_err() && !entry.is_awaited(self.at);
+        // A slow reader holds up this one only once. A slow store would not be faster with a second request, also if
+        // its answer has come just now.
+        let is_slow_store = entry.is_awaited(self.at);
+        let is_stuck = tokio::time::timeout(COMING_MAX, moved).await.is_err();
+        self.is_impatient = is_stuck && !is_slow_store && !entry.is_awaited(self.at);
         true
     }
 

@@ -288,7 +288,9 @@ fn check(options: &GetOptions, meta: &ObjectMeta) -> Result<()> {
         Some(if is_named { known.to_owned() } else { tags.to_owned() })
     };
     let (if_match, if_none_match) = (spelled(&options.if_match), spelled(&options.if_none_match));
-    GetOptions { if_match, if_none_match, ..options.clone() }.check_preconditions(meta)
+    let GetOptions { if_modified_since, if_unmodified_since, .. } = *options;
+    GetOptions { if_match, if_none_match, if_modified_since, if_unmodified_since, ..GetOptions::default() }
+        .check_preconditions(meta)
 }
 
 impl fmt::Display for CachedStore {

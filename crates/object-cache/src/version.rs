@@ -1,5 +1,6 @@
 //! `Version`: one version of one object, and where its bytes are kept.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -19,6 +20,8 @@ pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
     pub(crate) stored: Stored,
     pub(crate) content: Arc<Content>,
+    /// A hash of the description. Each request compares it with that of the journal.
+    state: u64,
 }
 
 /// What is known about the bytes of a version.
@@ -34,7 +37,18 @@ pub(crate) struct Content {
 
 impl Version {
     pub(crate) fn new(meta: ObjectMeta, stored: Stored) -> Version {
-        Version { meta, stored, content: Arc::default() }
+        let mut hasher = DefaultHasher::new();
+        (&meta.e_tag, meta.last_modified.timestamp(), &stored).hash(&mut hasher);
+        Version { meta, stored, content: Arc::default(), state: hasher.finish() }
+    }
+
+    /// Returns this description for bytes that are known already.
+    pub(crate) fn with_content_of(self, other: &Version) -> Version {
+        Version { content: Arc::clone(&other.content), ..self }
+    }
+
+    pub(crate) fn state(&self) -> u64 {
+        self.state
     }
 
     pub(crate) fn of(answer: &GetResult) -> Version {

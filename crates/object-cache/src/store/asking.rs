@@ -1,6 +1,5 @@
 //! Asks the store which version an object has, and remembers its answers for an outage and a restart.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::copy::VersionCopy;
 use crate::entry::BLOCK_BYTES;
 use crate::history::{FRESH, QUIET, Want};
 use crate::journal::{Noted, State};
+use crate::known::Object;
 use crate::reading::{WHOLE_BYTES, has, is_lost, is_refusal, read};
 use crate::store::CachedStore;
 use crate::version::{Version, is_same};
@@ -138,7 +138,7 @@ impl CachedStore {
             }
             Some(Err(Error::NotFound { .. })) => {
                 self.known().wanted(location, self.now()).history.record_absence(asked);
-                self.note(location, None);
+                self.note(location);
                 Ok(Told::default())
             }
             Some(Err(error)) => {
@@ -221,7 +221,7 @@ impl CachedStore {
             object.history.shown().is_some_and(|(shown, _)| is_same(&shown.meta, &meta))
         };
         let shown = if is_settled { None } else { Box::pin(self.choose_for_list(location)).await };
-        self.note(location, None);
+        self.note(location);
         shown.filter(|shown| !is_same(&shown.meta, &meta)).map_or(meta, |shown| shown.meta.clone())
     }
 
@@ -234,8 +234,8 @@ impl CachedStore {
             if is_followed {
                 object.history.note_read(version, object.wanted);
             }
+            self.note_object(&version.meta.location, object, is_followed.then_some(FRESH));
         }
-        self.note(&version.meta.location, is_followed.then_some(FRESH));
     }
 
     /// Notes that the bytes of a version could not be read.
@@ -257,14 +257,18 @@ impl CachedStore {
         }
     }
 
+    fn note(&self, location: &Path) {
+        if let Some(object) = self.known().get(location) {
+            self.note_object(location, object, None);
+        }
+    }
+
     /// Writes the state of an object that was asked for to the journal, if it has changed, or if the journal's
     /// time is too far behind.
-    fn note(&self, location: &Path, behind_max: Option<Duration>) {
+    fn note_object(&self, location: &Path, object: &mut Object, behind_max: Option<Duration>) {
         let Some(memory_max) = self.source.outage.memory_max() else { return };
         let behind_max = behind_max.unwrap_or(NOTE_AFTER_MAX).min(memory_max / NOTE_AFTER_SHARE);
-        let mut known = self.known();
-        let Some(object) = known.get(location).filter(|object| !object.wanted.is_zero()) else { return };
-        let Some(told) = object.history.told() else { return };
+        let Some(told) = object.history.told().filter(|_| !object.wanted.is_zero()) else { return };
         let (version, at) = object.history.shown().map_or((None, told), |(version, at)| (Some(version), at));
         let state = state_of(version.map(AsRef::as_ref));
         if object.noted.is_some_and(|noted| noted.1 == state && at.saturating_sub(noted.0) <= behind_max) {
@@ -302,9 +306,5 @@ impl CachedStore {
 
 /// Returns a hash of what the journal says about a version, or about the absence of one.
 fn state_of(version: Option<&Version>) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    version
-        .map(|version| (&version.meta.e_tag, version.meta.last_modified.timestamp(), &version.stored))
-        .hash(&mut hasher);
-    hasher.finish()
+    version.map_or(0, Version::state)
 }

@@ -9,7 +9,7 @@ use object_store::path::Path;
 use object_store::{Error, Result};
 use tokio::task::spawn_blocking;
 
-use crate::history::{Choice, Want};
+use crate::history::{Choice, QUIET, Want};
 use crate::part_bounds::PartBounds;
 use crate::reading::{is_lost, last_bytes, read, replaced};
 use crate::store::CachedStore;
@@ -103,15 +103,24 @@ impl CachedStore {
                 let (copy, buffers) = (copy.clone(), buffers.clone());
                 spawn_blocking(move || last_bytes(&copy, &buffers, size, len))
             };
-            // Another request may have been faster, with the same result.
-            let _known = version.content.bounds.set(PartBounds::read(size, last).await?);
+            self.note_bounds(version, PartBounds::read(size, last).await?);
         }
         let is_needed = older.iter().any(|version| version.parquet().is_some());
         if let Some(newest) = newest.filter(|newest| is_needed && newest.content.bounds.get().is_none()) {
             let bounds = PartBounds::read(newest.meta.size, |len| self.fetch_last(newest, len)).await?;
-            let _known = newest.content.bounds.set(bounds);
+            self.note_bounds(newest, bounds);
         }
         Ok(())
+    }
+
+    /// Keeps what a footer says. One that is not here counts as lost only when nobody reads its version any more,
+    /// because an answer that the store began before the change may still bring it.
+    fn note_bounds(&self, version: &Version, bounds: Option<PartBounds>) {
+        let is_unread = self.now().saturating_sub(version.content.used()) >= QUIET;
+        if let Some(bounds) = bounds.or_else(|| is_unread.then(PartBounds::default)) {
+            // Another request may have been faster, with the same result.
+            let _known = version.content.bounds.set(bounds);
+        }
     }
 
     /// Returns the last bytes of a version. `None` if it has been replaced already.

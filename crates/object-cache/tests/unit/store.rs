@@ -2,9 +2,14 @@
 
 use std::ops::Range;
 
+use object_store::chunked::ChunkedStore;
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use object_store::{ObjectStoreExt, WriteMultipart};
+use parquet::data_type::Int64Type;
+use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
 
 use super::*;
 use crate::{CacheOptions, FRESH};
@@ -90,13 +95,18 @@ struct Served {
 
 impl Served {
     fn new(slow: Duration) -> Served {
+        Served::in_pieces(slow, usize::MAX)
+    }
+
+    /// The bucket answers in pieces of this many bytes.
+    fn in_pieces(slow: Duration, piece_bytes: usize) -> Served {
         let home = tempfile::tempdir().unwrap();
         let clock = host::sim::ManualClock::new(std::time::SystemTime::UNIX_EPOCH + Duration::from_hours(1));
         let disk = host::Disk::open(home.path()).unwrap();
         let cache = Cache::open_on(disk, clock.clock(), CacheOptions::default()).unwrap();
         let bucket = Arc::new(InMemory::new());
         let config = ThrottleConfig { wait_get_per_call: slow, ..ThrottleConfig::default() };
-        let source = ThrottledStore::new(Arc::clone(&bucket), config);
+        let source = ThrottledStore::new(ChunkedStore::new(Arc::clone(&bucket) as _, piece_bytes), config);
         let store = CachedStore::new(&cache, "memory", Arc::new(source));
         Served { _home: home, bucket, clock, cache, store }
     }
@@ -163,6 +173,35 @@ async fn bytes_that_were_never_read_are_lost_for_their_reader_alone() {
     assert_eq!(served.read(5..size).await.unwrap(), 2);
 }
 
+/// Returns a Parquet file whose values are its number of rows, and the place of its last column.
+fn table(rows: u16) -> (Bytes, Range<u64>) {
+    let schema = parse_message_type("message rows { REQUIRED INT64 a; REQUIRED INT64 b; }").unwrap();
+    let properties = WriterProperties::builder().set_dictionary_enabled(false).build();
+    let mut writer = SerializedFileWriter::new(Vec::new(), schema.into(), properties.into()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    while let Some(mut column) = group.next_column().unwrap() {
+        column.typed::<Int64Type>().write_batch(&vec![rows.into(); rows.into()], None, None).unwrap();
+        column.close().unwrap();
+    }
+    let (start, len) = group.close().unwrap().column(1).byte_range();
+    (writer.into_inner().unwrap().into(), start..start + len)
+}
+
+#[tokio::test]
+async fn a_footer_that_arrives_after_the_change_still_protects_its_queries() {
+    let (served, location) = (Served::in_pieces(Duration::ZERO, 64 << 10), Path::from("a"));
+    let ((old, column), (new, _)) = (table(50_000), table(50_001));
+    served.bucket.put(&location, old.clone().into()).await.unwrap();
+    let begun = served.store.get(&location).await.unwrap();
+    served.bucket.put(&location, new.clone().into()).await.unwrap();
+    served.clock.advance(FRESH);
+    // This request looks for the old footer, which is still on its way.
+    assert!(served.store.get_range(&location, 0..9_000).await.unwrap() == new[..9_000]);
+    assert!(begun.bytes().await.unwrap() == old);
+    let [start, end] = [column.start, column.end].map(|at| usize::try_from(at).unwrap());
+    assert!(served.store.get_range(&location, column).await.unwrap() == old[start..end]);
+}
+
 #[tokio::test]
 async fn attributes_come_through_from_the_cache_too() {
     let served = Served::new(Duration::ZERO);
@@ -193,6 +232,27 @@ async fn fifty_readers_of_one_range_cause_one_fetch() {
     let readers = (0..50).map(|_| served.read((4 << 20) + 7..(4 << 20) + 9));
     assert!(futures_util::future::join_all(readers).await.iter().all(Result::is_ok));
     assert_eq!(served.cache.counters().source_bytes, (2 << 20) + (32 << 10), "also when the object is known");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_fetches_for_itself_only_if_the_other_one_has_paused_for_a_second() {
+    for (pause, fetches) in [(Duration::from_millis(400), 1), (Duration::from_secs(9), 2)] {
+        let (served, location) = (Served::in_pieces(Duration::from_millis(900), 64 << 10), Path::from("a"));
+        served.put(7, 8 << 20).await;
+        served.store.head(&location).await.unwrap();
+        let pausing = async {
+            let options = GetOptions { range: Some((0..1 << 20).into()), ..GetOptions::default() };
+            let begun = served.store.get_opts(&location, options).await.unwrap();
+            tokio::time::sleep(pause).await;
+            begun.bytes().await.unwrap();
+        };
+        let waiting = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            served.read(0..1 << 20).await.unwrap()
+        };
+        assert_eq!(tokio::join!(pausing, waiting).1, 7);
+        assert_eq!(served.cache.counters().source_bytes, fetches << 20, "a pause of {pause:?}");
+    }
 }
 
 #[tokio::test]
