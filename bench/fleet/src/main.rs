@@ -9,6 +9,7 @@
 mod hashing;
 mod worker;
 
+use std::alloc::System;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -18,7 +19,7 @@ use bench_kit::report::{Bound, Sheet};
 use bench_kit::{Outcome, machine};
 use fleet::placement::{Chunk, Fleet, Replica, Replicas, Site, Standing};
 
-use peak_alloc::PeakAlloc;
+use cap::Cap;
 
 use crate::hashing::{Hashing, Way, mix};
 
@@ -26,8 +27,9 @@ const USAGE: &str =
     "usage: cargo xtask bench fleet [placement] [worker] [--json] [--rounds N] [--scale X] [--no-rivals]";
 const OURS: &str = "loghold";
 
+/// Counts bytes, and lets the system grow a buffer in its place. A copy would add to the peak of the process.
 #[global_allocator]
-static MEMORY: PeakAlloc = PeakAlloc;
+static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 
 /// A way to place chunks on workers, given where they are now.
 trait Placer {

@@ -42,13 +42,13 @@ pub(crate) fn measure(options: &Shared, sheet: &mut Sheet) -> Outcome<()> {
         let serving = (asked + asked_to_serve) as f64 / PLANS as f64;
         sheet.put(0, "requests of a worker that serves a bucket", &who, "", serving);
         sheet.put(0, "chunks of the worker", &who, "", held as f64);
-        let with_holders = MEMORY.current_usage();
+        let with_holders = MEMORY.allocated();
         fleet.forget_holders();
-        let before = MEMORY.current_usage();
+        let before = MEMORY.allocated();
         let holders = with_holders.saturating_sub(before);
         sheet.put(0, "further memory if it serves a bucket", &who, "MB", holders as f64 / 1e6);
         let _others = fleet.without_worker();
-        let bytes = before.saturating_sub(MEMORY.current_usage());
+        let bytes = before.saturating_sub(MEMORY.allocated());
         machine::remove_dir(&dir)?;
         sheet.put(0, "memory of the worker", &who, "MB", bytes as f64 / 1e6);
         if workers == 1_000 {
