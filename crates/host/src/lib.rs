@@ -8,7 +8,7 @@
 //! | [`DirLock`] | one owner of a directory at a time; a dead owner's lock needs no removal |
 //! | [`locked`] | a mutex that a panic of another thread does not make useless |
 //! | [`Map`], [`Watch`] | a file's bytes without a system call each; a wake-up when another process writes a file |
-//! | [`Sendable`], [`send_file`] | a file's bytes on their way to a socket, without a copy |
+//! | [`Sendable`], [`send_file`], [`send_parts`] | a file's bytes on their way to a socket, without a copy |
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
 //! | [`tune_allocator`] | how much freed memory the process keeps |
@@ -46,7 +46,7 @@ pub use mutex::locked;
 pub use publish::is_unpublished;
 pub use real::is_of_stranger;
 pub use scheduling::Scheduling;
-pub use sendfile::{Sendable, is_sendable, send_file};
+pub use sendfile::{Sendable, is_sendable, send_file, send_parts};
 pub use size_limit::{file_bytes_max, survive_size_limit};
 pub use watch::Watch;
 

@@ -4,12 +4,13 @@
 //! the system send the file instead. Code that does not use it gets the same bytes, only more slowly.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use memmap2::{Mmap, MmapOptions};
 use rustix::io::Errno;
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
 use crate::file::File;
 use crate::media::Content;
@@ -72,6 +73,14 @@ pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
         Err(Errno::INVAL | Errno::NOSYS) => Ok(rustix::io::write(socket, bytes)?),
         sent => Ok(sent?),
     }
+}
+
+/// Sends the first of these bytes, which are in memory. Returns how many were sent. This takes less time than a
+/// `writev`, which passes through the kernel's checks for files.
+///
+/// Bytes before a file do not wait for it with `MSG_MORE`, because the file then takes a fifth longer.
+pub fn send_parts(socket: impl AsFd, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
 }
 
 /// Returns the file in which these bytes are, and their offset.

@@ -5,11 +5,12 @@
 //! request was meant for this machine.
 
 mod host;
-mod one_timer;
+mod idle;
 mod server;
 mod socket;
 mod stall;
 mod times;
+mod wakes;
 
 pub use crate::host::{header, is_this_machine, without_port};
 /// The TLS library whose configuration [`Tls`] takes.

@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -24,16 +24,15 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-use crate::one_timer::OneTimer;
+use crate::idle::{IDLE_MAX, Idle};
 use crate::socket::Socket;
 use crate::stall::Impatient;
 use crate::times::Times;
+use crate::wakes::{at_each_wake, at_own_wakes};
 
 /// The most connections at the same time, if the process may have enough files. When there are so many, each
 /// ends after its present request, so that idle ones cannot keep others out.
 const CONNECTIONS_MAX: usize = 4096;
-/// A connection without a request for this long is closed.
-const IDLE_MAX: Duration = Duration::from_mins(5);
 /// How long the TLS handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long responses may continue after the server was told to end.
@@ -145,7 +144,7 @@ impl Server {
         let room =
             Arc::new(Semaphore::new(host::spare_handles().saturating_mul(2).clamp(1, CONNECTIONS_MAX)));
         let mut connections = JoinSet::new();
-        let mut stop = std::pin::pin!(stop);
+        let mut stop = pin!(stop);
         loop {
             if room.available_permits() == 0 {
                 std::mem::replace(&mut ending, watch::Sender::new(false)).send_replace(true);
@@ -209,23 +208,30 @@ async fn talk<A, F, B>(
             Ok::<_, Infallible>(answer)
         })
     });
+    let idle = Idle::new();
     let connection = http1::Builder::new()
-        .timer(OneTimer::default())
+        .timer(idle.clone())
         .header_read_timeout(IDLE_MAX)
         .serve_connection(TokioIo::new(socket), service);
-    let mut connection = std::pin::pin!(connection);
-    let may_end = async {
-        drop(ending.wait_for(|is_ending| *is_ending).await);
+    let mut connection = pin!(connection);
+    let may_end = pin!(async {
+        tokio::select! {
+            _ = ending.wait_for(|is_ending| *is_ending) => {}
+            never = idle.keep_waking() => match never {},
+        }
         let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
-    };
-    // Each request wakes the task several times. In this set, the wait for the end is polled only when it is woken.
-    let mut may_end = FuturesUnordered::from_iter([may_end]);
-    if let Either::Left(_ended) = select(connection.as_mut(), may_end.next()).await {
+    });
+    // The timer is moved first, so the connection sees a deadline that the timer has passed.
+    if let Either::Right(_ended) = select(at_own_wakes(may_end), at_each_wake(connection.as_mut())).await {
         return;
     }
     connection.as_mut().graceful_shutdown();
     // A client that went away needs no answer.
-    let _gone = connection.await;
+    tokio::select! {
+        biased;
+        never = idle.keep_waking() => match never {},
+        _gone = connection => {}
+    }
 }
 
 #[cfg(test)]
@@ -249,6 +255,24 @@ mod tests {
         let began = Instant::now();
         tokio::time::timeout(2 * IDLE_MAX, talking).await.unwrap().unwrap();
         assert_eq!(began.elapsed().as_secs(), IDLE_MAX.as_secs());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_a_long_answer_is_not_idle_but_that_of_an_unfinished_request_is() {
+        for is_ending in [false, true] {
+            let (mut client, socket) = tokio::io::duplex(4096);
+            let (_sender, ending) = watch::channel(is_ending);
+            let answer = |_| tokio::time::sleep(IDLE_MAX * 5 / 2).map(|()| Response::new("well".to_owned()));
+            let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+            if !is_ending {
+                client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+                assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
+            }
+            let began = Instant::now();
+            client.write_all(b"GET / HT").await.unwrap();
+            tokio::time::timeout(2 * IDLE_MAX, talking).await.unwrap().unwrap();
+            assert_eq!(began.elapsed().as_secs(), IDLE_MAX.as_secs(), "{is_ending}");
+        }
     }
 
     #[tokio::test]

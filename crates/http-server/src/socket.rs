@@ -4,14 +4,9 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use arrayvec::ArrayVec;
-use host::{is_sendable, send_file};
+use host::{is_sendable, send_file, send_parts};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
-
-/// The parts of a response up to this size are copied into one. The kernel takes a `send` in less time than a `writev`,
-/// which passes through its checks for files.
-const JOINED_BYTES_MAX: usize = 1024;
 
 /// A TCP connection. It sends the bytes of a [`host::Sendable`] without a copy.
 #[derive(Debug)]
@@ -33,22 +28,20 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         task: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let is_file = |part: &IoSlice<'_>| !part.is_empty() && is_sendable(part);
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
-        let Some(file) = rest.first().filter(|_| others.iter().all(|part| part.is_empty())) else {
-            let mut joined = ArrayVec::<u8, JOINED_BYTES_MAX>::new();
-            return match others.iter().try_for_each(|part| joined.try_extend_from_slice(part)) {
-                Ok(()) => Pin::new(&mut self.0).poll_write(task, &joined),
-                Err(_) => Pin::new(&mut self.0).poll_write_vectored(task, others),
-            };
-        };
+        let file = rest.first().filter(|_| others.iter().all(|part| part.is_empty()));
         loop {
             ready!(self.0.poll_write_ready(task))?;
-            match self.0.try_io(Interest::WRITABLE, || send_file(&self.0, file)) {
+            let attempt = || match file {
+                Some(file) => send_file(&self.0, file),
+                None => send_parts(&self.0, others),
+            };
+            match self.0.try_io(Interest::WRITABLE, attempt) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 sent => return Poll::Ready(sent),
             }

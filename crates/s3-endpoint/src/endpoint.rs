@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use host::Clock;
 use http_server::{Server, Times, header, is_this_machine};
 use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderValue, VIA};
+use hyper::header::{HOST, HeaderName, HeaderValue, VIA};
 use hyper::{Method, Request, Response};
 use tokio::net::TcpListener;
 
@@ -23,7 +23,7 @@ use crate::keys::Keys;
 use crate::{listing, other_service, request};
 
 /// A request with this header wants an object that is encrypted with the client's own key.
-const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
+const CUSTOMER_KEY: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-customer-key");
 
 /// Answers requests whose path begins with a certain word, which is not the name of a bucket.
 pub type Route = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
@@ -98,12 +98,12 @@ impl Endpoint {
 
     /// Serves requests until `stop` completes, and then finishes the responses that have begun.
     pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let endpoint = self.clone();
-        self.server.serve(listener, move |request| endpoint.clone().answer(request), stop).await;
+        let endpoint = Arc::new(self.clone());
+        self.server.serve(listener, move |request| Arc::clone(&endpoint).answer(request), stop).await;
     }
 
     /// Answers one request, for a caller that accepts the connections itself.
-    pub async fn answer(self, request: Request<Incoming>) -> Response<Body> {
+    pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let id = self.request_id();
         let route = self.route.as_ref().filter(|(path, _)| request.uri().path().starts_with(path.as_str()));
@@ -119,8 +119,8 @@ impl Endpoint {
         }
         let answer = self.answered(&request).await;
         let mut answer = answer.unwrap_or_else(|refusal| refusal.answer(is_head, request.uri().path(), &id));
-        if let Ok(id) = HeaderValue::from_str(&id) {
-            answer.headers_mut().insert("x-amz-request-id", id);
+        if let Ok(id) = HeaderValue::try_from(id) {
+            answer.headers_mut().insert(const { HeaderName::from_static("x-amz-request-id") }, id);
         }
         answer
     }

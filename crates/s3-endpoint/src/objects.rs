@@ -1,5 +1,6 @@
 //! Reads objects, and ranges of them.
 
+use std::ops::Range;
 use std::time::SystemTime;
 
 use buckets::{FromMemory, Reader, Stored};
@@ -163,14 +164,8 @@ fn seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-async fn answer(
-    found: GetResult,
-    status: StatusCode,
-    range: std::ops::Range<u64>,
-    is_without_body: bool,
-) -> Answer {
-    let (meta, from_memory) = (found.meta.clone(), found.extensions.get::<FromMemory>().copied());
-    let stored = Stored::of(&found);
+async fn answer(found: GetResult, status: StatusCode, range: Range<u64>, is_without_body: bool) -> Answer {
+    let headers = described(&found, status, &range);
     let body = if is_without_body {
         whole(bytes::Bytes::new())
     } else {
@@ -181,17 +176,24 @@ async fn answer(
         StreamBody::new(stream::iter(first.map(Ok)).chain(pieces).map_ok(Frame::data)).boxed_unsync()
     };
     let mut answer = Response::new(body);
-    *answer.status_mut() = status;
-    let headers = answer.headers_mut();
+    (*answer.status_mut(), *answer.headers_mut()) = (status, headers);
+    Ok(answer)
+}
+
+/// Returns the headers of an answer with this range of an object.
+fn described(found: &GetResult, status: StatusCode, range: &Range<u64>) -> HeaderMap {
+    // A map that grows is built anew each time.
+    let (meta, mut all) = (&found.meta, HeaderMap::with_capacity(12));
+    let headers = &mut all;
     if status != StatusCode::NOT_MODIFIED {
-        put(headers, CONTENT_LENGTH, &(range.end - range.start).to_string());
+        headers.insert(CONTENT_LENGTH, (range.end - range.start).into());
     }
     if status == StatusCode::PARTIAL_CONTENT {
         let last = range.end.saturating_sub(1);
         put(headers, CONTENT_RANGE, &format!("bytes {}-{last}/{}", range.start, meta.size));
     }
-    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    for (name, value) in stored.iter() {
+    headers.insert(ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
+    for (name, value) in Stored::of(found).iter() {
         headers.append(name, value.clone());
     }
     headers.entry(CONTENT_TYPE).or_insert(ANY_BYTES);
@@ -207,8 +209,8 @@ async fn answer(
     if let Some(version) = &meta.version {
         put(headers, HeaderName::from_static("x-amz-version-id"), version);
     }
-    mark(headers, from_memory);
-    Ok(answer)
+    mark(headers, found.extensions.get::<FromMemory>().copied());
+    all
 }
 
 /// Marks an answer from memory, which was used because the bucket does not answer, and adds its age.

@@ -132,9 +132,9 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the running verifications, whose waits end when the hold is closed",
     },
     Allowed {
-        file: "crates/http-server/src/one_timer.rs",
-        kinds: &[Locks, Clocks],
-        reason: "the one timer of a connection, which the deadlines of its requests share",
+        file: "crates/http-server/src/idle.rs",
+        kinds: &[Clocks],
+        reason: "the deadlines of a connection, which are on the runtime's clock",
     },
     Allowed {
         file: "crates/host/src/allocator.rs",

@@ -101,7 +101,7 @@ async fn serve(
     let engines = async {
         let Some(listener) = for_engines else { return };
         let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone().with_stall_max(STALL_MAX));
-        let answer = move |request| asked.now().engines.endpoint.clone().answer(request);
+        let answer = move |request| Arc::clone(&asked.now().engines.endpoint).answer(request);
         server.serve(listener, answer, end_of(daemon.running())).await;
     };
     let stopped = async {

@@ -29,7 +29,7 @@ pub(crate) struct StreamLog {
     keys: Mutex<Keys>,
     producers: Mutex<Producers>,
     /// Why the last append failed, if the log is to blame.
-    pub(crate) refusal: Mutex<Option<Refusal>>,
+    pub(crate) refusal: ArcSwapOption<Refusal>,
     pub(crate) refused: AtomicU64,
     /// Changes with each append and each rollback of this process.
     pub(crate) changes: watch::Sender<()>,
@@ -46,7 +46,7 @@ pub(crate) struct Opened {
 }
 
 /// A failed append.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) error: rtrans::Error,
     /// For a full disk: with so many free bytes the append would have had room.
@@ -232,7 +232,10 @@ impl StreamLog {
         } else if self.changes.receiver_count() > 0 {
             self.changes.send_replace(());
         }
-        *locked(&self.refusal) = refusal;
+        // Appends that go well write nothing here, so their cores do not take this memory from each other.
+        if refusal.is_some() || self.refusal.load().is_some() {
+            self.refusal.store(refusal.map(Arc::new));
+        }
         appended
     }
 

@@ -62,7 +62,7 @@ pub(crate) fn look(log: &StreamLog, keep: &[Keep], progress: &Mutex<Progress>) -
 
 /// Returns why the last append failed, unless the cause is seen to be gone.
 fn refusal(log: &StreamLog) -> Option<Error> {
-    let refusal = locked(&log.refusal).clone()?;
+    let refusal = log.refusal.load_full()?;
     let is_over = match refusal.free_bytes_min {
         Some(needed) => log.home.free_bytes().is_some_and(|free| free >= needed),
         None => {
@@ -71,9 +71,9 @@ fn refusal(log: &StreamLog) -> Option<Error> {
         }
     };
     if is_over {
-        *locked(&log.refusal) = None;
+        log.refusal.store(None);
     }
-    Some(refusal.error).filter(|_| !is_over)
+    (!is_over).then(|| refusal.error.clone())
 }
 
 /// Returns the conditions for relays and consumers that stand still. A sealer may wait for a chunk to fill, so

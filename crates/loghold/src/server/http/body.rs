@@ -1,9 +1,11 @@
 //! Reads the body of a request, or refuses one that a path does not take.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::poll_immediate;
 use http_body_util::{BodyExt, Collected, Limited};
 use http_server::header;
 use hyper::body::Body as _;
@@ -45,7 +47,10 @@ impl Budget {
             self.grow(&mut share, cost(announced.unwrap_or(0))).await?;
             has_begun = true;
             let mut bytes = Vec::with_capacity(announced.unwrap_or(0));
-            while let Some(frame) = body.frame().await {
+            // A body of known length ends with its last byte. Waiting to be told so would take another poll.
+            while !body.is_end_stream()
+                && let Some(frame) = body.frame().await
+            {
                 let frame = frame.map_err(|_| Problem::invalid("the body ends early"))?;
                 let Ok(data) = frame.into_data() else { continue };
                 let len = bytes.len() + data.len();
@@ -62,7 +67,15 @@ impl Budget {
             Ok(bytes)
         };
         let slow = |_| Err(Problem::new("too_slow", "the request did not come to its end in a minute"));
-        match timeout(TIME_MAX, read).await.unwrap_or_else(slow) {
+        let read = {
+            let mut read = pin!(read);
+            // A small body comes with its headers, and needs no timer.
+            match poll_immediate(&mut read).await {
+                Some(read) => read,
+                None => Box::pin(timeout(TIME_MAX, read)).await.unwrap_or_else(slow),
+            }
+        };
+        match read {
             Ok(bytes) => Ok((bytes.into(), share)),
             Err(problem) => {
                 drop(share);

@@ -109,7 +109,7 @@ impl Snapshot {
             log: log.and_then(Stream::metrics).map(Box::new),
             log_free_bytes: log.and_then(|log| log.home().free_bytes()).into_iter().chain(of_streams()).min(),
             consumers: consumers.unwrap_or_default(),
-            endpoint: engines.cache().map(|_| engines.endpoint.clone()),
+            endpoint: engines.cache().map(|_| Endpoint::clone(&engines.endpoint)),
             http_times: api.server.times(),
             conditions: troubles.into_iter().map(|trouble| trouble.code).collect(),
             from_memory: engines.answers_from_memory(),

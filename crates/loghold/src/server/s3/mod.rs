@@ -67,7 +67,7 @@ pub(super) struct Buckets {
 /// What engines get at the moment.
 #[derive(Debug)]
 pub(super) struct Engines {
-    pub(super) endpoint: Endpoint,
+    pub(super) endpoint: Arc<Endpoint>,
     /// `None` without buckets.
     pub(super) address: Option<SocketAddr>,
     buckets: Buckets,
@@ -182,13 +182,13 @@ impl Front {
         let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
         let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).refusing_own_requests();
         endpoint = self.keys.iter().cloned().fold(endpoint, Endpoint::with_keys);
-        endpoint = before.iter().map(|before| &before.endpoint).fold(endpoint, Endpoint::counting_on);
+        endpoint = before.iter().map(|before| &*before.endpoint).fold(endpoint, Endpoint::counting_on);
         if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
             endpoint = endpoint.with_route(iceberg_rest::FIRST, self.rest.route());
         }
         // A socket from systemd is there without buckets too.
         let address = self.address.filter(|_| !buckets.open.is_empty() || !buckets.left_out.is_empty());
-        Engines { endpoint, address, buckets }
+        Engines { endpoint: Arc::new(endpoint), address, buckets }
     }
 }
 
