@@ -188,6 +188,13 @@ def test_the_s3_endpoint_lists_only_what_is_asked_for(log: ServedLog) -> None:
     assert re.findall("<Name>(.*?)<", send(address, "GET", "/?prefix=t", [])[1]) == ["two"]
 
 
+def test_the_catalog_does_not_wait_for_ever_for_a_form(log: ServedLog) -> None:
+    log.serve("--plan", log.plan())
+    assert log.serving
+    status, text = send(log.serving.address, "POST", "/v1/oauth/tokens", [("Transfer-Encoding", b"chunked")])
+    assert status == 400 and "ten seconds" in text
+
+
 def test_the_catalog_lists_namespaces_only_of_a_parent_that_is_there(log: ServedLog) -> None:
     log.serve("--plan", log.plan())
     assert log.serving

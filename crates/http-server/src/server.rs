@@ -17,7 +17,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -39,6 +39,8 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const DRAIN_MAX: Duration = Duration::from_secs(8);
 /// How long a new connection may take to send its first request after that. Clients do not repeat this one.
 const FIRST_REQUEST_MAX: Duration = Duration::from_secs(1);
+/// How long a client may go on sending after the last response.
+const LINGER_MAX: Duration = Duration::from_secs(10);
 /// The pause before the next connection is accepted, if the process had no room for one.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -61,7 +63,7 @@ impl Listener for TcpListener {
         let (socket, _) = TcpListener::accept(self).await?;
         // Responses are small, and a client may wait for one before it sends its next request.
         let _slower = socket.set_nodelay(true);
-        Ok(Socket(socket))
+        Ok(Socket::new(socket))
     }
 }
 
@@ -189,12 +191,36 @@ impl Server {
     }
 }
 
+/// Serves one connection to its end.
 async fn talk<A, F, B>(
-    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    mut socket: impl AsyncRead + AsyncWrite + Unpin + Send,
     answer: A,
     times: Times,
     mut ending: watch::Receiver<bool>,
 ) where
+    A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Response<B>> + Send + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    if answer_all(&mut socket, answer, times, &mut ending).await {
+        // A socket that is closed with unread bytes resets the connection. A client that is still sending a refused
+        // request would then see a broken pipe, and not the refusal.
+        let rest = async { copy(&mut socket, &mut sink()).await };
+        tokio::select! {
+            _ = ending.wait_for(|is_ending| *is_ending) => {}
+            _ = tokio::time::timeout(LINGER_MAX, rest) => {}
+        }
+    }
+}
+
+/// Answers the requests of a connection. Returns true if the last response was sent whole, and the server goes on.
+async fn answer_all<A, F, B>(
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send,
+    answer: A,
+    times: Times,
+    ending: &mut watch::Receiver<bool>,
+) -> bool
+where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
@@ -222,15 +248,16 @@ async fn talk<A, F, B>(
         let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
     });
     // The timer is moved first, so the connection sees a deadline that the timer has passed.
-    if let Either::Right(_ended) = select(at_own_wakes(may_end), at_each_wake(connection.as_mut())).await {
-        return;
+    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), at_each_wake(connection.as_mut())).await
+    {
+        return ended.err().is_none_or(|error| error.is_parse());
     }
     connection.as_mut().graceful_shutdown();
     // A client that went away needs no answer.
     tokio::select! {
         biased;
         never = idle.keep_waking() => match never {},
-        _gone = connection => {}
+        _gone = connection => false,
     }
 }
 
@@ -275,7 +302,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_connection_that_was_accepted_before_the_end_gets_its_first_answer() {
         let (mut client, socket) = tokio::io::duplex(4096);
         let (_sender, ending) = watch::channel(true);
@@ -287,5 +314,24 @@ mod tests {
         client.read_to_string(&mut got).await.unwrap();
         assert!(got.ends_with("well"), "{got}");
         talking.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_sends_all_of_a_refused_request_gets_the_refusal() {
+        for (head, status) in
+            [("PUT / HTTP/1.1\r\nContent-Length: 1000000\r\n\r\n", " 200 "), ("no http\r\n", " 400 ")]
+        {
+            let (mut client, socket) = tokio::io::duplex(4096);
+            let (_sender, ending) = watch::channel(false);
+            let answer = |_| async { Response::new("not wanted".to_owned()) };
+            let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+            client.write_all(head.as_bytes()).await.unwrap();
+            client.write_all(&vec![b'a'; 1_000_000]).await.unwrap();
+            let (mut got, began) = (String::new(), Instant::now());
+            client.read_to_string(&mut got).await.unwrap();
+            assert!(got.contains(status) && began.elapsed().is_zero(), "{got}");
+            talking.await.unwrap();
+            assert_eq!(began.elapsed().as_secs(), LINGER_MAX.as_secs());
+        }
     }
 }

@@ -2,15 +2,31 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use host::{is_sendable, send_file, send_parts};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+/// The kernel announces room only when a third of its buffer is free, for which a slow reader needs minutes. So a
+/// write that has waited this long is tried without that. Otherwise such a reader would count as stalled.
+const TRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A TCP connection. It sends the bytes of a [`host::Sendable`] without a copy.
 #[derive(Debug)]
-pub struct Socket(pub(crate) TcpStream);
+pub struct Socket {
+    stream: TcpStream,
+    /// Since when a write waits for room.
+    full_since: Option<Instant>,
+}
+
+impl Socket {
+    pub(crate) fn new(stream: TcpStream) -> Socket {
+        Socket { stream, full_since: None }
+    }
+}
 
 impl AsyncRead for Socket {
     fn poll_read(
@@ -18,7 +34,7 @@ impl AsyncRead for Socket {
         task: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(task, into)
+        Pin::new(&mut self.stream).poll_read(task, into)
     }
 }
 
@@ -35,15 +51,22 @@ impl AsyncWrite for Socket {
         let is_file = |part: &IoSlice<'_>| !part.is_empty() && is_sendable(part);
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
         let file = rest.first().filter(|_| others.iter().all(|part| part.is_empty()));
+        let Socket { stream, full_since } = self.get_mut();
+        let attempt = || match file {
+            Some(file) => send_file(&*stream, file),
+            None => send_parts(&*stream, others),
+        };
         loop {
-            ready!(self.0.poll_write_ready(task))?;
-            let attempt = || match file {
-                Some(file) => send_file(&self.0, file),
-                None => send_parts(&self.0, others),
+            let sent = if stream.poll_write_ready(task)?.is_ready() {
+                stream.try_io(Interest::WRITABLE, attempt)
+            } else if full_since.get_or_insert_with(Instant::now).elapsed() >= TRY_AFTER {
+                attempt()
+            } else {
+                return Poll::Pending;
             };
-            match self.0.try_io(Interest::WRITABLE, attempt) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent),
+            *full_since = None;
+            if !sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+                return Poll::Ready(sent);
             }
         }
     }
@@ -54,18 +77,19 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(task)
+        Pin::new(&mut self.stream).poll_flush(task)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(task)
+        Pin::new(&mut self.stream).poll_shutdown(task)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
 
@@ -81,7 +105,7 @@ mod tests {
         assert!(is_sendable(&map[7..]) && !is_sendable(&content));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut socket = Socket(listener.accept().await.unwrap().0);
+        let mut socket = Socket::new(listener.accept().await.unwrap().0);
         let send = async {
             let mut parts = [b"head", &map[7..], b"", &map[1..3], b"tail"].map(IoSlice::new);
             let mut parts = &mut parts[..];
@@ -94,5 +118,23 @@ mod tests {
         let mut got = Vec::new();
         tokio::join!(send, client.read_to_end(&mut got)).1.unwrap();
         assert!(got == [b"head", &content[7..], &content[1..3], b"tail"].concat());
+    }
+
+    #[tokio::test]
+    async fn a_write_that_has_waited_takes_the_little_room_that_a_slow_reader_has_made() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(4 << 10).unwrap();
+        let mut client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut socket = Socket::new(listener.accept().await.unwrap().0);
+        let bytes = vec![7; 64 << 20];
+        let mut sent = socket.write(&bytes).await.unwrap();
+        while let Some(more) = socket.write(&bytes).now_or_never() {
+            sent += more.unwrap();
+        }
+        client.read_exact(&mut vec![0; sent / 4]).await.unwrap();
+        tokio::time::pause();
+        tokio::time::advance(TRY_AFTER).await;
+        assert!(socket.write(&bytes).now_or_never().is_some_and(|more| more.unwrap() > 0), "{sent} bytes");
     }
 }

@@ -133,8 +133,18 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/http-server/src/idle.rs",
+        kinds: &[Clocks, Locks],
+        reason: "the deadline of a connection, which is on the runtime's clock, and which hyper sets through a clone",
+    },
+    Allowed {
+        file: "crates/http-server/src/wakes.rs",
+        kinds: &[Locks],
+        reason: "whether a future was woken, which any thread may do",
+    },
+    Allowed {
+        file: "crates/http-server/src/socket.rs",
         kinds: &[Clocks],
-        reason: "the deadlines of a connection, which are on the runtime's clock",
+        reason: "how long a connection has had no room for bytes",
     },
     Allowed {
         file: "crates/host/src/allocator.rs",

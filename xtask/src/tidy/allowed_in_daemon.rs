@@ -172,8 +172,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/loghold/src/server/s3/iceberg_rest.rs",
-        kinds: &[Locks],
-        reason: "counters of the catalog",
+        kinds: &[Clocks, Locks],
+        reason: "counters of the catalog, and how long a client may take to send a form",
     },
     Allowed {
         file: "crates/loghold/src/server/supervisor.rs",

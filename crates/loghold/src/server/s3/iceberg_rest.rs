@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -15,12 +16,15 @@ use percent_encoding::percent_decode_str;
 use s3_endpoint::{Body, Keys, Route, whole};
 use serde_json::{Value, json};
 use streams::Catalog;
+use tokio::time::timeout;
 
 /// The first part of every path. If a bucket has this name, there is no catalog.
 pub(super) const FIRST: &str = "v1";
 
 /// The limit for a login form, which has a key and its secret.
 const FORM_BYTES_MAX: usize = 16 << 10;
+/// How long a client may take to send it.
+const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The catalog as engines get it.
 #[derive(Debug)]
@@ -83,7 +87,10 @@ impl Rest {
         let parts: Vec<_> = parts.collect();
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
         if head.method == Method::POST && parts == ["oauth", "tokens"] {
-            let form = Limited::new(body, FORM_BYTES_MAX).collect().await;
+            let Ok(form) = timeout(FORM_TIME_MAX, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
+                let what = "the form did not come to its end in ten seconds".to_owned();
+                return Err(Problem(StatusCode::BAD_REQUEST, "BadRequestException", what));
+            };
             let form = form.map(Collected::to_bytes).unwrap_or_default();
             return Ok((self.token(&head.headers, &form)?, None));
         }
