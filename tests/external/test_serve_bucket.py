@@ -35,7 +35,7 @@ class Bucket:
 
     def __init__(self, endpoint):
         behind, self.requests, self.seconds, self.is_silent = endpoint.removeprefix("http://"), [], 0, False
-        self.is_away = False
+        self.is_away, self.tag = False, None
         bucket = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -59,7 +59,7 @@ class Bucket:
                 self.send_response(answer.status)
                 for name, value in answer.getheaders():
                     if name.lower() not in ("connection", "date", "server", "transfer-encoding"):
-                        self.send_header(name, value)
+                        self.send_header(name, bucket.tag if name.lower() == "etag" and bucket.tag is not None else value)
                 self.end_headers()
                 self.wfile.write(body)
                 connection.close()
@@ -240,6 +240,7 @@ def test_conditions_and_ranges_are_those_of_s3(moto, serve, place, bucket):
         ("a", {"Range": "bytes=10-"}, 416, None),
         ("empty", {"Range": "bytes=-3"}, 416, None),
         ("a?partNumber=1", {}, 206, b"0123456789"),
+        ("empty?partNumber=1", {}, 200, b""),
         ("a?versionId=null", {}, 200, b"0123456789"),
         ("a?partNumber=2", {}, 416, None),
         ("a?acl", {}, 501, None),
@@ -247,6 +248,17 @@ def test_conditions_and_ranges_are_those_of_s3(moto, serve, place, bucket):
         found = answer(address, f"/conditions/{path}", **headers)
         assert found[0] == status and body in (None, found[2]), (path, headers, found)
     assert answer(address, "/conditions/a", "HEAD", Range="bytes=0-3")[1]["content-length"] == "4"
+
+
+@pytest.mark.parametrize("tag", ["", '""'])
+def test_an_empty_tag_tells_no_versions_apart(moto, serve, place, bucket, tag):
+    name, bucket.tag = f"untagged{len(tag)}", tag
+    (place / "files").mkdir()
+    address = serve("--bucket", name).address
+    for content in (b"first", b"other"):
+        (place / "files/a").write_bytes(content)
+        moto.upload(name, place / "files")
+        assert answer(address, f"/{name}/a")[2] == content
 
 
 def test_an_outage_is_survived_over_a_restart_and_can_be_seen(binary, moto, serve, place, bucket, browser):

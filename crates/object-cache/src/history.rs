@@ -34,7 +34,7 @@ pub const QUIET: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A request that may also mean the new version gets the old one at most this long after the store last had it.
-const LATE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const LATE_MAX: Duration = Duration::from_secs(10);
 
 /// How long running queries have to end, while no other may begin.
 const ENDING: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use buckets::{Outage, probe};
 use host::Clock;
 use object_store::path::Path;
-use object_store::{GetOptions, GetResult, ObjectStore, Result};
+use object_store::{GetOptions, GetResult, ObjectMeta, ObjectStore, Result};
 
 /// If the store needs longer for an answer, a second request checks whether it answers at all.
 const PROBE_AFTER: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(crate) struct Source {
 impl Source {
     /// Asks for an object. Returns `None` while the store is away.
     pub(crate) async fn ask(&self, location: &Path, options: GetOptions) -> Option<Result<GetResult>> {
-        let call = self.store.get_opts(location, options);
+        let call = self.get(location, options);
         self.outage.ask(|| self.clock.monotonic(), PROBE_AFTER, call, || probe(&*self.store)).await
     }
 
@@ -30,10 +30,21 @@ impl Source {
     /// a layer that has them from elsewhere.
     pub(crate) async fn fetch(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let answer = if self.outage.is_away() {
-            tokio::time::timeout(PROBE_AFTER, self.store.get_opts(location, options)).await.ok()
+            tokio::time::timeout(PROBE_AFTER, self.get(location, options)).await.ok()
         } else {
             self.ask(location, options).await
         };
         answer.unwrap_or_else(|| Err(self.outage.error()))
     }
+
+    async fn get(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        let answer = self.store.get_opts(location, options).await?;
+        Ok(GetResult { meta: without_empty_tag(answer.meta), ..answer })
+    }
+}
+
+/// Removes an empty tag, because it tells no versions apart.
+pub(crate) fn without_empty_tag(mut meta: ObjectMeta) -> ObjectMeta {
+    meta.e_tag.take_if(|tag| tag.trim_start_matches("W/").trim_matches(['"', ' ']).is_empty());
+    meta
 }

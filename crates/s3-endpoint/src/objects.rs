@@ -99,13 +99,15 @@ async fn judged(
     headers: &HeaderMap,
 ) -> Answer {
     let size = found.meta.size;
+    // The one part of an empty object is no range, and no `Content-Range` could describe it.
+    let wanted = wanted.filter(|_| !(call.is_first_part && size == 0));
     let status = match judge(headers, &found.meta)? {
         StatusCode::OK if wanted.is_some() => StatusCode::PARTIAL_CONTENT,
         status => status,
     };
     // The last 0 bytes, and the last bytes of an empty object, are not valid ranges.
     let range = wanted.and_then(|wanted| wanted.as_range(size).ok()).filter(|range| !range.is_empty());
-    if status == StatusCode::PARTIAL_CONTENT && range.is_none() && !(call.is_first_part && size == 0) {
+    if status == StatusCode::PARTIAL_CONTENT && range.is_none() {
         return Err(Refusal::beyond(size));
     }
     let is_without_body = call.is_head || status == StatusCode::NOT_MODIFIED || size == 0;

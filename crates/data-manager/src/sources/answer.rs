@@ -270,11 +270,12 @@ pub(super) fn check_beginning(bytes: &[u8]) -> SourceResult<()> {
     Ok(())
 }
 
-/// Returns a strong `ETag` as it was sent. Weak, malformed and very long ones are ignored.
+/// Returns a strong `ETag` as it was sent. Weak, empty, malformed and very long ones are ignored.
 fn strong_validator(headers: &HeaderMap) -> Option<Validator> {
     let text = headers.get(ETAG)?.to_str().ok()?.trim();
     let inner = text.strip_prefix('"')?.strip_suffix('"')?;
-    (!inner.contains('"') && text.len() <= ETAG_BYTES_MAX).then(|| Validator(text.to_owned()))
+    (!inner.is_empty() && !inner.contains('"') && text.len() <= ETAG_BYTES_MAX)
+        .then(|| Validator(text.to_owned()))
 }
 
 /// Returns how long the source asks the caller to wait. The header has seconds or a date. A date is compared

@@ -16,6 +16,7 @@ use crate::history::{FRESH, QUIET, Want};
 use crate::journal::{Noted, State};
 use crate::known::Object;
 use crate::reading::{WHOLE_BYTES, has, is_lost, is_refusal, read};
+use crate::source::without_empty_tag;
 use crate::store::CachedStore;
 use crate::version::{Version, is_same};
 
@@ -202,6 +203,7 @@ impl CachedStore {
 
     /// Returns an object of a list as its readers see it. `asked` is the time of the list.
     pub(super) async fn listed(&self, meta: ObjectMeta, asked: Duration) -> ObjectMeta {
+        let meta = without_empty_tag(meta);
         let location = &meta.location;
         let is_changed = self
             .known()

@@ -9,7 +9,7 @@ use object_store::path::Path;
 use object_store::{Error, Result};
 use tokio::task::spawn_blocking;
 
-use crate::history::{Choice, QUIET, Want};
+use crate::history::{Choice, LATE_MAX, QUIET, Want};
 use crate::part_bounds::PartBounds;
 use crate::reading::{is_lost, last_bytes, read, replaced};
 use crate::store::CachedStore;
@@ -25,6 +25,7 @@ impl CachedStore {
         told: &mut Told,
     ) -> Result<Arc<Version>> {
         let mut now = self.now();
+        let latest = now + LATE_MAX;
         loop {
             let step = self.known().get(location).map(|object| {
                 let history = &mut object.history;
@@ -44,8 +45,14 @@ impl CachedStore {
                     let address =
                         |version: Option<&Arc<Version>>| version.map(|version| Arc::as_ptr(&version.content));
                     match history {
-                        // Another version has come in the meantime.
-                        Some(history) if address(history.newest()) != address(newest.as_ref()) => continue,
+                        // Another version has come in the meantime. That can go on for ever, if the object changes
+                        // faster than the store sends a footer.
+                        Some(history) if address(history.newest()) != address(newest.as_ref()) => {
+                            if now < latest {
+                                continue;
+                            }
+                            Some(Choice::Unclear)
+                        }
                         history => history.map(|history| history.choose(want, now)),
                     }
                 }

@@ -14,6 +14,9 @@ use parquet::schema::parser::parse_message_type;
 use super::*;
 use crate::{CacheOptions, FRESH};
 
+#[path = "store_waits.rs"]
+mod waits;
+
 /// Larger than a file that is fetched as a whole.
 const SIZE: usize = (4 << 20) + 200_000;
 
@@ -232,27 +235,6 @@ async fn fifty_readers_of_one_range_cause_one_fetch() {
     let readers = (0..50).map(|_| served.read((4 << 20) + 7..(4 << 20) + 9));
     assert!(futures_util::future::join_all(readers).await.iter().all(Result::is_ok));
     assert_eq!(served.cache.counters().source_bytes, (2 << 20) + (32 << 10), "also when the object is known");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_reader_fetches_for_itself_only_if_the_other_one_has_paused_for_a_second() {
-    for (pause, fetches) in [(Duration::from_millis(400), 1), (Duration::from_secs(9), 2)] {
-        let (served, location) = (Served::in_pieces(Duration::from_millis(900), 64 << 10), Path::from("a"));
-        served.put(7, 8 << 20).await;
-        served.store.head(&location).await.unwrap();
-        let pausing = async {
-            let options = GetOptions { range: Some((0..1 << 20).into()), ..GetOptions::default() };
-            let begun = served.store.get_opts(&location, options).await.unwrap();
-            tokio::time::sleep(pause).await;
-            begun.bytes().await.unwrap();
-        };
-        let waiting = async {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            served.read(0..1 << 20).await.unwrap()
-        };
-        assert_eq!(tokio::join!(pausing, waiting).1, 7);
-        assert_eq!(served.cache.counters().source_bytes, fetches << 20, "a pause of {pause:?}");
-    }
 }
 
 #[tokio::test]

@@ -157,7 +157,7 @@ async fn a_short_range_after_a_refusal_is_not_taken_for_the_whole_object() {
 
 #[tokio::test]
 async fn weak_and_malformed_versions_are_none() {
-    for etag in ["ETag: W/\"v1\"", "ETag: v1", "ETag: \"a\"b\"", "X: y"] {
+    for etag in ["ETag: W/\"v1\"", "ETag: v1", "ETag: \"\"", "ETag: \"a\"b\"", "X: y"] {
         let server = Server::start(move |_| answer("200 OK", &[etag], "0")).await;
         assert_eq!(fetch(whole(at(&server, "/a"))).await.expect("an answer").validator, None, "{etag}");
     }

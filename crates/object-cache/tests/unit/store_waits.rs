@@ -1,0 +1,51 @@
+//! Tests of how long a request waits, on a paused clock.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_fetches_for_itself_only_if_the_other_one_has_paused_for_a_second() {
+    for (pause, fetches) in [(Duration::from_millis(400), 1), (Duration::from_secs(9), 2)] {
+        let (served, location) = (Served::in_pieces(Duration::from_millis(900), 64 << 10), Path::from("a"));
+        served.put(7, 8 << 20).await;
+        served.store.head(&location).await.unwrap();
+        let pausing = async {
+            let options = GetOptions { range: Some((0..1 << 20).into()), ..GetOptions::default() };
+            let begun = served.store.get_opts(&location, options).await.unwrap();
+            tokio::time::sleep(pause).await;
+            begun.bytes().await.unwrap();
+        };
+        let waiting = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            served.read(0..1 << 20).await.unwrap()
+        };
+        assert_eq!(tokio::join!(pausing, waiting).1, 7);
+        assert_eq!(served.cache.counters().source_bytes, fetches << 20, "a pause of {pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_ends_although_the_object_changes_faster_than_its_footer_comes() {
+    let (served, location) = (Served::new(Duration::from_millis(900)), Path::from("a"));
+    let (file, column) = table(1_000);
+    served.bucket.put(&location, file.clone().into()).await.unwrap();
+    served.store.get(&location).await.unwrap().bytes().await.unwrap();
+    let (began, step) = (served.store.now(), Duration::from_millis(500));
+    let changing = async {
+        for _ in 0..120 {
+            served.clock.advance(step);
+            served.bucket.put(&location, file.clone().into()).await.unwrap();
+            let (found, now) =
+                (Version::of(&served.bucket.get(&location).await.unwrap()), served.store.now());
+            served.store.known().wanted(&location, now).history.record(found, true, now, now);
+            tokio::time::sleep(step).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = changing => panic!("the request still waits after a minute"),
+        read = served.store.get_range(&location, column) => {
+            assert!(matches!(read, Err(Error::Precondition { .. })), "{read:?}");
+        }
+    }
+    assert!(served.store.now() >= began + Duration::from_secs(10));
+}
