@@ -18,7 +18,7 @@ const TRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
-    /// Since when a write waits for room.
+    /// Since when writes wait for room. It stays until all room is used, or each piece would get a new time limit.
     full_since: Option<Instant>,
 }
 
@@ -58,16 +58,17 @@ impl AsyncWrite for Socket {
         };
         loop {
             let sent = if stream.poll_write_ready(task)?.is_ready() {
+                *full_since = None;
                 stream.try_io(Interest::WRITABLE, attempt)
             } else if full_since.get_or_insert_with(Instant::now).elapsed() >= TRY_AFTER {
                 attempt()
             } else {
                 return Poll::Pending;
             };
-            *full_since = None;
             if !sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
                 return Poll::Ready(sent);
             }
+            *full_since = None;
         }
     }
 
@@ -135,6 +136,11 @@ mod tests {
         client.read_exact(&mut vec![0; sent / 4]).await.unwrap();
         tokio::time::pause();
         tokio::time::advance(TRY_AFTER).await;
-        assert!(socket.write(&bytes).now_or_never().is_some_and(|more| more.unwrap() > 0), "{sent} bytes");
+        for _ in 0..3 {
+            assert!(
+                socket.write(b"more").now_or_never().is_some_and(|more| more.unwrap() > 0),
+                "{sent} bytes"
+            );
+        }
     }
 }
