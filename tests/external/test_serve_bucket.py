@@ -255,10 +255,22 @@ def test_an_empty_tag_tells_no_versions_apart(moto, serve, place, bucket, tag):
     name, bucket.tag = f"untagged{len(tag)}", tag
     (place / "files").mkdir()
     address = serve("--bucket", name).address
-    for content in (b"first", b"other"):
+    # The object is replaced with the same size, and then grows beyond all ranges that it had.
+    for content in (b"first", b"other", os.urandom(100_000), os.urandom(5 << 20)):
         (place / "files/a").write_bytes(content)
         moto.upload(name, place / "files")
+        last, before = len(content) - 2, bucket.count(part=f"/{name}/a")
+        assert answer(address, f"/{name}/a", Range=f"bytes={last}-")[2] == content[last:]
         assert answer(address, f"/{name}/a")[2] == content
+        assert answer(address, f"/{name}/a", "HEAD")[1]["content-length"] == str(len(content))
+        assert answer(address, f"/{name}/a", Range="bytes=-3")[2] == content[-3:]
+        assert answer(address, f"/{name}/a", Range="bytes=1-3")[2] == content[1:4]
+        assert bucket.count(part=f"/{name}/a") - before == 4, "each request goes to the bucket once"
+    files = pyarrow.fs.S3FileSystem(endpoint_override=address, scheme="http", region=REGION, anonymous=True)
+    for ids in (range(50_000), range(50_000, 100_000)):
+        write_ids(place / "files/a", ids)
+        moto.upload(name, place / "files")
+        assert pyarrow.parquet.read_table(f"{name}/a", filesystem=files)["id"].to_pylist() == list(ids)
 
 
 def test_an_outage_is_survived_over_a_restart_and_can_be_seen(binary, moto, serve, place, bucket, browser):

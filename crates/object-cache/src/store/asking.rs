@@ -86,7 +86,8 @@ impl CachedStore {
     async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
         let (mut range, mut head) = (options.range.as_ref(), options.head);
-        if let Some(known) = known.filter(|_| !head) {
+        // The bytes of a version without a tag have to come with this answer, because no later one can be matched to it.
+        if let Some(known) = known.filter(|known| !head && known.meta.e_tag.is_some()) {
             let size = known.meta.size;
             head = match range.map_or(Ok(0..size), |range| range.as_range(size)) {
                 Ok(wanted) if !wanted.is_empty() => {
@@ -163,7 +164,7 @@ impl CachedStore {
 
     /// Returns true if a version has to be fetched whole before any reader can see it, so that no query begins
     /// with a version whose bytes can be lost. This applies to small objects that change: the version was written
-    /// a moment ago, or it replaces one that is being read.
+    /// a moment ago, or it replaces one that is being read. A version without a tag cannot be kept.
     fn is_to_prefetch(&self, meta: &ObjectMeta, is_shown: bool) -> bool {
         // The store's clock may differ a little.
         let age = self.cache.shared.clock.wall().duration_since(meta.last_modified.into());
@@ -173,6 +174,7 @@ impl CachedStore {
         let is_in_use = history.is_some_and(|history| self.now().saturating_sub(history.used()) < QUIET);
         let same = history.and_then(|history| history.newest()).filter(|newest| is_same(&newest.meta, meta));
         (1..=WHOLE_BYTES).contains(&meta.size)
+            && meta.e_tag.is_some()
             && !same.is_some_and(|same| same.content.is_whole())
             && if is_shown { is_new || is_in_use } else { is_in_use && same.is_none() }
     }
