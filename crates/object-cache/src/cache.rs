@@ -436,7 +436,7 @@ mod tests {
     use host::sim::{ManualClock, SimDisk};
 
     use super::*;
-    use crate::entry::BLOCK_BYTES;
+    use crate::sizes::BLOCK_BYTES;
 
     fn identity(key: &str, blocks: u64) -> Identity {
         Identity { store: "s".into(), key: key.into(), etag: "1".into(), size: blocks * BLOCK_BYTES }

@@ -12,7 +12,8 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 
 use crate::buffers::Buffers;
-use crate::entry::{Entry, Map, PIECE_BYTES, ReadAt};
+use crate::entry::{Entry, Map, ReadAt};
+use crate::sizes::PIECE_BYTES;
 
 /// Finds files that contain objects.
 pub trait Copies: fmt::Debug + Send + Sync + 'static {

@@ -11,19 +11,14 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use bytes::Bytes;
 use host::{Disk, File, locked};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
 
 use crate::buffers::Buffers;
+use crate::fetches::Fetches;
+use crate::sizes::{BLOCK_BYTES, PIECE_BYTES};
 use crate::verified::Verified;
-
-/// The unit that is either present or missing, and that has one checksum.
-pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
 
 /// The length of an entry's file name.
 pub(crate) const NAME_LEN: usize = 32;
-
-/// How much is read or written at once. Each open reader needs memory for a few of these.
-pub(crate) const PIECE_BYTES: u64 = 8 * BLOCK_BYTES;
 
 const MAGIC: &[u8; 8] = b"LHOBJ\0\0\x01";
 pub(crate) const HEADER_BYTES: u64 = 4096;
@@ -90,12 +85,9 @@ pub(crate) struct Entry {
     is_gone: AtomicBool,
     /// How many bytes are present. 0 until they were counted.
     held: AtomicU64,
-    /// The ranges that are being fetched.
-    fetches: Mutex<Vec<Arc<Coming>>>,
+    pub(crate) fetches: Arc<Fetches>,
     /// Those who keep it open between requests.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
-    /// Tells readers that more bytes have arrived, or that a fetch has ended.
-    pub(crate) moved: Notify,
     /// When a read was last noted, in seconds since 1970.
     noted_s: AtomicU64,
     /// Allows one write at a time. Otherwise the system lets the other writers spin until the file is free.
@@ -108,14 +100,6 @@ pub(crate) struct Entry {
 pub(crate) trait Holder: Send + Sync {
     /// Closes the entry, so that its room becomes free.
     fn close(&self);
-}
-
-/// A range that is being fetched.
-#[derive(Debug)]
-struct Coming {
-    range: Range<u64>,
-    /// Whether its reader is waiting for the store.
-    is_awaited: AtomicBool,
 }
 
 /// A file as bytes for a socket. It is mapped when it is first needed.
@@ -136,9 +120,9 @@ impl Map {
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_gone, held, fetches, holders, moved, noted_s, turn, verified, map) = Default::default();
+        let (is_gone, held, fetches, holders, noted_s, turn, verified, map) = Default::default();
         let name = identity.name();
-        Entry { identity, name, file, is_gone, held, fetches, holders, moved, noted_s, turn, verified, map }
+        Entry { identity, name, file, is_gone, held, fetches, holders, noted_s, turn, verified, map }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -265,25 +249,6 @@ impl Entry {
         !self.is_gone() && self.held.load(Ordering::Relaxed) >= self.identity.size
     }
 
-    /// Announces that these bytes are being fetched.
-    pub(crate) fn begin_fetch(self: &Arc<Self>, range: Range<u64>) -> Fetch {
-        let coming = Arc::new(Coming { range, is_awaited: AtomicBool::new(true) });
-        locked(&self.fetches).push(Arc::clone(&coming));
-        Fetch { coming, entry: Arc::clone(self) }
-    }
-
-    /// Returns true if the byte at this offset is being fetched.
-    pub(crate) fn is_coming(&self, at: u64) -> bool {
-        locked(&self.fetches).iter().any(|coming| coming.range.contains(&at))
-    }
-
-    /// Returns true if this byte is being fetched, and its reader is waiting for the store.
-    pub(crate) fn is_awaited(&self, at: u64) -> bool {
-        let is_it =
-            |coming: &Arc<Coming>| coming.range.contains(&at) && coming.is_awaited.load(Ordering::Relaxed);
-        locked(&self.fetches).iter().any(is_it)
-    }
-
     pub(crate) fn note_holder(&self, holder: &Arc<impl Holder + 'static>) {
         let mut holders = locked(&self.holders);
         holders.retain(|holder| holder.strong_count() > 0);
@@ -352,35 +317,6 @@ fn text_of(header: &[u8]) -> Option<&[u8]> {
     (crc32fast::hash(text) == u32::from_le_bytes(*sum)).then_some(text)
 }
 
-/// A range that is being fetched, until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Fetch {
-    /// The one in the entry. Another fetch may have an equal range, so its address identifies it.
-    coming: Arc<Coming>,
-    pub(crate) entry: Arc<Entry>,
-}
-
-impl Fetch {
-    pub(crate) fn set_awaited(&self, is_awaited: bool) {
-        self.coming.is_awaited.store(is_awaited, Ordering::Relaxed);
-    }
-
-    /// Reports that some of its bytes have arrived. If they were not kept, no reader waits for this range any
-    /// more.
-    pub(crate) fn note(&self, is_kept: bool) {
-        if !is_kept {
-            locked(&self.entry.fetches).retain(|coming| !Arc::ptr_eq(coming, &self.coming));
-        }
-        self.entry.moved.notify_waiters();
-    }
-}
-
-impl Drop for Fetch {
-    fn drop(&mut self) {
-        self.note(false);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use host::sim::SimDisk;
@@ -434,19 +370,6 @@ mod tests {
         );
         assert_eq!(entry.read(File::read_exact_at, &Buffers::default(), BLOCK_BYTES, size).unwrap(), None);
         assert_eq!(entry.held_bytes().unwrap(), BLOCK_BYTES);
-    }
-
-    #[test]
-    fn a_fetch_whose_bytes_are_not_kept_ends_no_other() {
-        let entry = Arc::new(Entry::create(&SimDisk::new(1).disk(), &identity(9)).unwrap());
-        let first = entry.begin_fetch(0..9);
-        first.note(false);
-        assert!(!entry.is_coming(0));
-        let second = entry.begin_fetch(0..9);
-        drop(first);
-        assert!(entry.is_coming(0), "the second fetch goes on");
-        drop(second);
-        assert!(!entry.is_coming(0));
     }
 
     #[test]

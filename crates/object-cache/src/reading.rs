@@ -17,16 +17,14 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use crate::buffers::Buffers;
 use crate::cache::Cache;
 use crate::copy::VersionCopy;
-use crate::entry::{BLOCK_BYTES, Fetch, PIECE_BYTES};
+use crate::entry::Entry;
+use crate::fetches::Fetch;
+use crate::sizes::{BLOCK_BYTES, PIECE_BYTES, WHOLE_BYTES};
 use crate::source::Source;
 use crate::version::{Version, is_same};
 
 /// How many requests in a row may bring no bytes. The store's own client has already repeated each of them.
 const FRUITLESS_MAX: u32 = 4;
-
-/// Objects up to this size are fetched whole. So the later requests of a query find their bytes here, even if
-/// the object was replaced.
-pub(crate) const WHOLE_BYTES: u64 = 4 << 20;
 
 /// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
 const COMING_MAX: Duration = Duration::from_secs(1);
@@ -90,7 +88,7 @@ pub(crate) async fn read(
     if let Some(answer) = answer.filter(has_all)
         && !has(reading.copy.clone(), cache.shared.buffers.clone(), range.start).await
     {
-        let fetch = reading.copy.entry().map(|entry| entry.begin_fetch(answer.range.clone()));
+        let fetch = reading.copy.entry().map(|entry| entry.fetches.begin(answer.range.clone()));
         reading.take(answer, fetch);
     }
     try_unfold(reading, Reading::next).boxed()
@@ -209,11 +207,11 @@ impl Reading {
             ..GetOptions::default()
         };
         // Another reader may have begun while this one looked at the disk.
-        if !self.is_impatient && entry.as_ref().is_some_and(|entry| entry.is_coming(at)) {
+        if !self.is_impatient && entry.as_ref().is_some_and(|entry| entry.fetches.bring(&(at..end))) {
             self.fruitless -= 1;
             return Ok(());
         }
-        let fetch = entry.map(|entry| entry.begin_fetch(from..to));
+        let fetch = entry.map(|entry| entry.fetches.begin(from..to));
         let answer = self.source.fetch(&meta.location, options).await?;
         if !is_same(&answer.meta, meta) || answer.range.start != from {
             return Err(replaced(&meta.location));
@@ -222,20 +220,21 @@ impl Reading {
         Ok(())
     }
 
-    /// If another reader is fetching the next bytes, waits for them. Returns true if the caller should look
+    /// If another reader will soon bring the next bytes, waits for them. Returns true if the caller should look
     /// for them again.
     async fn wait_for_another(&mut self) -> bool {
         let Some(entry) = self.copy.entry() else { return false };
-        let mut moved = pin!(entry.moved.notified());
+        let (fetches, wanted) = (&entry.fetches, self.at..self.end);
+        let mut moved = pin!(fetches.moved.notified());
         moved.as_mut().enable();
-        if !entry.is_coming(self.at) {
+        if !fetches.bring(&wanted) {
             return false;
         }
         // A slow reader holds up this one only once. A slow store would not be faster with a second request, also if
         // its answer has come just now.
-        let is_slow_store = entry.is_awaited(self.at);
+        let is_slow_store = fetches.wait_for_store(&wanted);
         let is_stuck = tokio::time::timeout(COMING_MAX, moved).await.is_err();
-        self.is_impatient = is_stuck && !is_slow_store && !entry.is_awaited(self.at);
+        self.is_impatient = is_stuck && !is_slow_store && !fetches.wait_for_store(&wanted);
         true
     }
 
@@ -245,13 +244,14 @@ impl Reading {
         if let Some(fetch) = &fetch {
             fetch.set_awaited(false);
         }
-        let keeping = fetch.map(|fetch| Keeping {
+        let keeping = fetch.zip(self.copy.entry().cloned()).map(|(fetch, entry)| Keeping {
             cache: self.cache.clone(),
             blocks: BytesMut::new(),
             at: from.next_multiple_of(BLOCK_BYTES),
             skipped: usize::try_from(from.next_multiple_of(BLOCK_BYTES) - from).unwrap_or_default(),
             size: answer.meta.size,
             writing: None,
+            entry,
             fetch: Arc::new(fetch),
         });
         let (body, cache) = (answer.into_stream(), self.cache.clone());
@@ -298,6 +298,7 @@ impl Incoming {
         self.cache.count_source(piece.len());
         self.at += piece.len() as u64;
         if let Some(keeping) = &mut self.keeping {
+            keeping.fetch.set_reached(self.at);
             keeping.take(&piece).await;
         }
         Some(Ok(piece))
@@ -330,7 +331,8 @@ struct Keeping {
     skipped: usize,
     size: u64,
     writing: Option<JoinHandle<()>>,
-    /// Says where they are kept. Other readers wait for it.
+    entry: Arc<Entry>,
+    /// Other readers wait for it.
     fetch: Arc<Fetch>,
 }
 
@@ -361,8 +363,9 @@ impl Keeping {
             let _lost = writing.await;
         }
         if !blocks.is_empty() {
-            let (cache, fetch) = (self.cache.clone(), Arc::clone(&self.fetch));
-            self.writing = Some(spawn_blocking(move || fetch.note(cache.keep(&fetch.entry, at, &blocks))));
+            let (cache, entry, fetch) =
+                (self.cache.clone(), Arc::clone(&self.entry), Arc::clone(&self.fetch));
+            self.writing = Some(spawn_blocking(move || fetch.note(cache.keep(&entry, at, &blocks))));
         }
         if is_last && let Some(writing) = self.writing.take() {
             let _lost = writing.await;

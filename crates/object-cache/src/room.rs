@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Weak;
 
-use crate::entry::{BLOCK_BYTES, Entry, HEADER_BYTES, QUERY_S, Use, table_bytes};
+use crate::entry::{Entry, HEADER_BYTES, QUERY_S, Use, table_bytes};
+use crate::sizes::BLOCK_BYTES;
 use crate::verified::Verified;
 
 /// The unit in which the usual file systems give room to a file.

@@ -11,11 +11,11 @@ use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::copy::VersionCopy;
-use crate::entry::BLOCK_BYTES;
 use crate::history::{FRESH, QUIET, Want};
 use crate::journal::{Noted, State};
 use crate::known::Object;
-use crate::reading::{WHOLE_BYTES, has, is_lost, is_refusal, read};
+use crate::reading::{has, is_lost, is_refusal, read};
+use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 use crate::source::without_empty_tag;
 use crate::store::CachedStore;
 use crate::version::{Version, is_same};

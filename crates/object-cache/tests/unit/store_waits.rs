@@ -24,6 +24,34 @@ async fn a_reader_fetches_for_itself_only_if_the_other_one_has_paused_for_a_seco
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_another_fetch_only_if_its_bytes_come_soon_and_save_a_request() {
+    const MIB: u64 = 1 << 20;
+    // The range that is being fetched, how much of it was read, the second range, and whether its reader waits.
+    let cases = [
+        (0..MIB + 9, 0, MIB + 9..2 * MIB, false),
+        (0..MIB + 9, 0, MIB + 9..MIB + 99, true),
+        (0..MIB + 9, 0, MIB / 2..2 * MIB, true),
+        (0..16 * MIB, 0, 15 * MIB..16 * MIB, false),
+        (0..16 * MIB, 0, 3 * MIB..4 * MIB, true),
+        (0..16 * MIB, 12 * MIB, 15 * MIB..16 * MIB, true),
+    ];
+    for (first, read_bytes, second, is_waiting) in cases {
+        let (served, location) = (Served::in_pieces(Duration::from_millis(10), 64 << 10), Path::from("a"));
+        served.put(7, 16 << 20).await;
+        served.store.head(&location).await.unwrap();
+        let options = GetOptions { range: Some(first.clone().into()), ..GetOptions::default() };
+        let mut paused = served.store.get_opts(&location, options).await.unwrap().into_stream();
+        let mut read = 0;
+        while read <= read_bytes {
+            read += paused.next().await.unwrap().unwrap().len() as u64;
+        }
+        let answer = tokio::time::timeout(Duration::from_millis(500), served.read(second.clone())).await;
+        let expected = (!is_waiting).then_some(7);
+        assert_eq!(answer.ok().map(Result::unwrap), expected, "{second:?} beside {first:?} at {read}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_ends_although_the_object_changes_faster_than_its_footer_comes() {
     let (served, location) = (Served::new(Duration::from_millis(900)), Path::from("a"));
     let (file, column) = table(1_000);

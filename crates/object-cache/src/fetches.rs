@@ -1,0 +1,114 @@
+//! `Fetches`: the ranges of one version that are on their way from the store, and which of them a reader waits
+//! for instead of asking the store itself.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use host::locked;
+use tokio::sync::Notify;
+
+use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
+
+/// A reader waits for a fetch that has at most this many bytes to go before those of the reader. No object that is
+/// fetched whole is longer, so all its readers share one fetch.
+const AHEAD_BYTES_MAX: u64 = WHOLE_BYTES;
+
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    running: Mutex<Vec<Arc<Coming>>>,
+    /// Tells readers that more bytes have arrived, or that a fetch has ended.
+    pub(crate) moved: Notify,
+}
+
+/// A range that is being fetched.
+#[derive(Debug)]
+struct Coming {
+    range: Range<u64>,
+    /// The offset of the next bytes that the store will send.
+    reached: AtomicU64,
+    /// Whether its reader is waiting for the store.
+    is_awaited: AtomicBool,
+}
+
+impl Coming {
+    /// Returns true if a reader of this range gains by waiting for its first bytes. Fetches cover whole
+    /// blocks, so the fetch of one column ends within the next column. A reader that merely begins in the last block
+    /// needs a request of its own in any case, and would only send it later.
+    fn brings(&self, wanted: &Range<u64>) -> bool {
+        self.range.contains(&wanted.start)
+            && wanted.start.saturating_sub(self.reached.load(Ordering::Relaxed)) <= AHEAD_BYTES_MAX
+            && (wanted.end <= self.range.end || self.range.end - wanted.start > BLOCK_BYTES)
+    }
+}
+
+impl Fetches {
+    /// Announces that these bytes are being fetched.
+    pub(crate) fn begin(self: &Arc<Self>, range: Range<u64>) -> Fetch {
+        let coming = Arc::new(Coming { reached: range.start.into(), range, is_awaited: true.into() });
+        locked(&self.running).push(Arc::clone(&coming));
+        Fetch { coming, all: Arc::clone(self) }
+    }
+
+    /// Returns true if a fetch will soon bring the bytes with which this range begins.
+    pub(crate) fn bring(&self, wanted: &Range<u64>) -> bool {
+        locked(&self.running).iter().any(|coming| coming.brings(wanted))
+    }
+
+    /// Returns true if there is such a fetch, and its reader is waiting for the store.
+    pub(crate) fn wait_for_store(&self, wanted: &Range<u64>) -> bool {
+        let is_it = |coming: &Arc<Coming>| coming.brings(wanted) && coming.is_awaited.load(Ordering::Relaxed);
+        locked(&self.running).iter().any(is_it)
+    }
+}
+
+/// A range that is being fetched, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Fetch {
+    /// The one in `all`. Another fetch may have an equal range, so its address identifies it.
+    coming: Arc<Coming>,
+    all: Arc<Fetches>,
+}
+
+impl Fetch {
+    pub(crate) fn set_awaited(&self, is_awaited: bool) {
+        self.coming.is_awaited.store(is_awaited, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_reached(&self, offset: u64) {
+        self.coming.reached.store(offset, Ordering::Relaxed);
+    }
+
+    /// Reports that some of its bytes have arrived. If they were not kept, no reader waits for this range any
+    /// more.
+    pub(crate) fn note(&self, is_kept: bool) {
+        if !is_kept {
+            locked(&self.all.running).retain(|coming| !Arc::ptr_eq(coming, &self.coming));
+        }
+        self.all.moved.notify_waiters();
+    }
+}
+
+impl Drop for Fetch {
+    fn drop(&mut self) {
+        self.note(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_whose_bytes_are_not_kept_ends_no_other() {
+        let (fetches, range) = (Arc::new(Fetches::default()), 0..9);
+        let first = fetches.begin(range.clone());
+        first.note(false);
+        assert!(!fetches.bring(&range));
+        let second = fetches.begin(range.clone());
+        drop(first);
+        assert!(fetches.bring(&range), "the second fetch goes on");
+        drop(second);
+        assert!(!fetches.bring(&range));
+    }
+}
