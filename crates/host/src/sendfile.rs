@@ -4,19 +4,22 @@
 //! the system send the file instead. Code that does not use it gets the same bytes, only more slowly.
 
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Write};
 use std::os::fd::AsFd;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use memmap2::{Mmap, MmapOptions};
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg};
 
 use crate::file::File;
 use crate::media::Content;
 
 /// The system allows 65,530 maps, and the allocator needs them too.
 const MAPS_MAX: usize = 4096;
+
+/// Up to this many bytes are copied into one part, which takes less time than the kernel needs for a list of parts.
+const JOINED_BYTES_MAX: usize = 1024;
 
 /// The mapped files and their lengths, by the addresses of their first bytes.
 static MAPS: RwLock<BTreeMap<usize, (usize, File)>> = RwLock::new(BTreeMap::new());
@@ -75,12 +78,17 @@ pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     }
 }
 
-/// Sends the first of these bytes, which are in memory. Returns how many were sent. This takes less time than a
-/// `writev`, which passes through the kernel's checks for files.
+/// Sends the first of these bytes, none of which may be a part of a [`Sendable`]. Returns how many were sent. This
+/// takes less time than a `writev`, which passes through the kernel's checks for files.
 ///
 /// Bytes before a file do not wait for it with `MSG_MORE`, because the file then takes a fifth longer.
 pub fn send_parts(socket: impl AsFd, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
+    if parts.iter().map(|part| part.len()).sum::<usize>() > JOINED_BYTES_MAX {
+        return Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?);
+    }
+    let mut joined = [0; JOINED_BYTES_MAX];
+    let len = joined.as_mut_slice().write_vectored(parts)?;
+    Ok(send(socket, joined.get(..len).unwrap_or_default(), SendFlags::NOSIGNAL)?)
 }
 
 /// Returns the file in which these bytes are, and their offset.
@@ -89,4 +97,25 @@ fn place_of(bytes: &[u8]) -> Option<(Arc<dyn Content>, u64)> {
     let (first, (len, file)) = maps.range(..=bytes.as_ptr().addr()).next_back()?;
     let offset = bytes.as_ptr().addr() - first;
     (offset < *len).then(|| (Arc::clone(&file.content), offset as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    #[test]
+    fn short_and_long_parts_go_out_in_one_call_and_in_their_order() {
+        for len in [9, JOINED_BYTES_MAX - 1, JOINED_BYTES_MAX, JOINED_BYTES_MAX + 1, 5_000] {
+            let bytes: Vec<u8> = (0..len).map(|at| (at / 251 + at).to_le_bytes()[0]).collect();
+            let (sender, mut receiver) = UnixStream::pair().unwrap();
+            let parts = [&bytes[..4], &[], &bytes[4..len - 1], &bytes[len - 1..]].map(IoSlice::new);
+            assert_eq!(send_parts(sender, &parts).unwrap(), len);
+            let mut got = Vec::new();
+            receiver.read_to_end(&mut got).unwrap();
+            assert_eq!(got, bytes);
+        }
+    }
 }
