@@ -517,7 +517,12 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/object-cache/src/entry.rs",
         kinds: &[Locks],
-        reason: "whether the object was removed to make room, and ranges that are being fetched, which its readers look at",
+        reason: "whether the object was removed to make room, which its readers look at",
+    },
+    Allowed {
+        file: "crates/object-cache/src/fetches.rs",
+        kinds: &[Locks],
+        reason: "ranges that are being fetched, which other readers wait for",
     },
     Allowed {
         file: "crates/object-cache/src/reading.rs",
