@@ -45,6 +45,9 @@ const EARLIER_MAX: Duration = Duration::from_mins(10);
 /// How many earlier versions of an object are known.
 const EARLIER_COUNT_MAX: usize = 8;
 
+/// DuckDB reads so many of a file's last bytes for the footer, and leaves them out of its request for the last columns.
+const TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10];
+
 /// What a request wants.
 #[derive(Clone, Debug)]
 pub(crate) enum Want<'a> {
@@ -103,14 +106,21 @@ impl Kept {
     /// Measures how well a range fits: 0 beyond the end, else 1, and one more for each end at a bound.
     fn fit(&self, range: &Range<u64>) -> usize {
         let size = self.version.meta.size;
-        let (starts, ends) = self.version.parquet().map_or((false, false), |bounds| bounds.fit(range));
+        let (starts, ends) = self.bounds_of(range).unwrap_or_default();
         if range.start < size { 1 + usize::from(starts) + usize::from(ends || range.end == size) } else { 0 }
     }
 
     /// Returns true if it is Parquet, and a range consists of whole parts of it or reaches exactly its last byte.
     fn has_exactly(&self, range: &Range<u64>) -> bool {
-        let size = self.version.meta.size;
-        self.version.parquet().is_some_and(|bounds| range.end == size || bounds.fit(range) == (true, true))
+        self.bounds_of(range).is_some_and(|fit| range.end == self.version.meta.size || fit == (true, true))
+    }
+
+    /// Returns whether a range begins at a bound, and whether it ends at one, if this is Parquet. A range that begins
+    /// at one may also end where the tail begins that was read for the footer.
+    fn bounds_of(&self, range: &Range<u64>) -> Option<(bool, bool)> {
+        let (starts, ends) = self.version.parquet()?.fit(range);
+        let rest = self.version.meta.size.saturating_sub(range.end);
+        Some((starts, ends || (starts && TAIL_BYTES.contains(&rest))))
     }
 
     fn is_read_within(&self, time: Duration, now: Duration) -> bool {

@@ -88,6 +88,26 @@ fn earlier_ranges_do_not_choose_a_version() {
 }
 
 #[test]
+fn columns_without_the_tail_that_came_with_the_footer_get_their_version() {
+    let mut history = History::default();
+    for (seconds, etag, ends) in
+        [(0.0, "1", [160_158, 320_312, 480_466, 481_196]), (1.0, "2", [160_166, 320_328, 480_490, 481_220])]
+    {
+        history.tell(etag, &ends, seconds);
+        history.expect(&[(seconds, Beginning, etag)]);
+    }
+    let parts = [
+        (320_312..481_196 - 16_384, "1"),
+        (4..481_196 - 262_144, "1"),
+        (320_328..481_220 - 16_384, "2"),
+        (4..481_220 - 16_384, "2"),
+        (320_313..481_196 - 16_384, "2"),
+        (320_312..481_196 - 16_000, "2"),
+    ];
+    history.expect(&parts.map(|(range, etag)| (1.5, Part(range), etag)));
+}
+
+#[test]
 fn a_range_that_fits_only_an_earlier_footer_gets_that_version_for_ten_minutes() {
     let mut history = History::default();
     for (seconds, etag, ends) in
