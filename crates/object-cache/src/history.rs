@@ -45,7 +45,8 @@ const EARLIER_MAX: Duration = Duration::from_mins(10);
 /// How many earlier versions of an object are known.
 const EARLIER_COUNT_MAX: usize = 8;
 
-/// DuckDB reads so many of a file's last bytes for the footer, and leaves them out of its request for the last columns.
+/// `DuckDB` reads so many of a file's last bytes for the footer, and leaves them out of its request for the last
+/// columns.
 const TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10];
 
 /// What a request wants.
