@@ -47,7 +47,7 @@ const EARLIER_COUNT_MAX: usize = 8;
 
 /// `DuckDB` reads so many of a file's last bytes for the footer, and leaves them out of its request for the last
 /// columns.
-const TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10];
+const DUCKDB_TAIL_BYTES: [u64; 5] = [16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10];
 
 /// What a request wants.
 #[derive(Clone, Debug)]
@@ -121,7 +121,7 @@ impl Kept {
     fn bounds_of(&self, range: &Range<u64>) -> Option<(bool, bool)> {
         let (starts, ends) = self.version.parquet()?.fit(range);
         let rest = self.version.meta.size.saturating_sub(range.end);
-        Some((starts, ends || (starts && TAIL_BYTES.contains(&rest))))
+        Some((starts, ends || (starts && DUCKDB_TAIL_BYTES.contains(&rest))))
     }
 
     fn is_read_within(&self, time: Duration, now: Duration) -> bool {
