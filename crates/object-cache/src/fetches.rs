@@ -2,8 +2,10 @@
 //! for instead of asking the store itself.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use host::locked;
 use tokio::sync::Notify;
@@ -14,11 +16,25 @@ use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 /// fetched whole is longer, so all its readers share one fetch.
 const AHEAD_BYTES_MAX: u64 = WHOLE_BYTES;
 
+/// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
+const COMING_MAX: Duration = Duration::from_secs(1);
+
+/// How the wait for another reader's fetch has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Waited {
+    /// No fetch brings the bytes.
+    NotAtAll,
+    /// The bytes may be here now, or else they are worth another wait.
+    AWhile,
+    /// The other reader does not take the bytes that the store sends.
+    InVain,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     running: Mutex<Vec<Arc<Coming>>>,
     /// Tells readers that more bytes have arrived, or that a fetch has ended.
-    pub(crate) moved: Notify,
+    moved: Notify,
 }
 
 /// A range that is being fetched.
@@ -55,8 +71,25 @@ impl Fetches {
         locked(&self.running).iter().any(|coming| coming.brings(wanted))
     }
 
+    /// If there is such a fetch, waits until any fetch has moved.
+    pub(crate) async fn wait_for(&self, wanted: &Range<u64>) -> Waited {
+        let mut moved = pin!(self.moved.notified());
+        moved.as_mut().enable();
+        if !self.bring(wanted) {
+            return Waited::NotAtAll;
+        }
+        // A slow store would not be faster with a second request, also if its answer has come just now.
+        let is_slow_store = self.wait_for_store(wanted);
+        let is_stuck = tokio::time::timeout(COMING_MAX, moved).await.is_err();
+        if is_stuck && !is_slow_store && !self.wait_for_store(wanted) {
+            Waited::InVain
+        } else {
+            Waited::AWhile
+        }
+    }
+
     /// Returns true if there is such a fetch, and its reader is waiting for the store.
-    pub(crate) fn wait_for_store(&self, wanted: &Range<u64>) -> bool {
+    fn wait_for_store(&self, wanted: &Range<u64>) -> bool {
         let is_it = |coming: &Arc<Coming>| coming.brings(wanted) && coming.is_awaited.load(Ordering::Relaxed);
         locked(&self.running).iter().any(is_it)
     }

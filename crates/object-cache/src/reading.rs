@@ -3,9 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
@@ -18,16 +16,13 @@ use crate::buffers::Buffers;
 use crate::cache::Cache;
 use crate::copy::VersionCopy;
 use crate::entry::Entry;
-use crate::fetches::Fetch;
+use crate::fetches::{Fetch, Waited};
 use crate::sizes::{BLOCK_BYTES, PIECE_BYTES, WHOLE_BYTES};
 use crate::source::Source;
 use crate::version::{Version, is_same};
 
 /// How many requests in a row may bring no bytes. The store's own client has already repeated each of them.
 const FRUITLESS_MAX: u32 = 4;
-
-/// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
-const COMING_MAX: Duration = Duration::from_secs(1);
 
 /// Fewer bytes are copied faster than they are sent from their file.
 const SENT_BYTES_MIN: u64 = 64 << 10;
@@ -129,7 +124,8 @@ impl Reading {
             } else if let Some(piece) = self.read_copy().await {
                 piece
             } else {
-                self.ask().await?;
+                // Most readings never get here, and each would have room for this future.
+                Box::pin(self.ask()).await?;
                 continue;
             };
             if piece.is_empty() {
@@ -224,18 +220,10 @@ impl Reading {
     /// for them again.
     async fn wait_for_another(&mut self) -> bool {
         let Some(entry) = self.copy.entry() else { return false };
-        let (fetches, wanted) = (&entry.fetches, self.at..self.end);
-        let mut moved = pin!(fetches.moved.notified());
-        moved.as_mut().enable();
-        if !fetches.bring(&wanted) {
-            return false;
-        }
-        // A slow reader holds up this one only once. A slow store would not be faster with a second request, also if
-        // its answer has come just now.
-        let is_slow_store = fetches.wait_for_store(&wanted);
-        let is_stuck = tokio::time::timeout(COMING_MAX, moved).await.is_err();
-        self.is_impatient = is_stuck && !is_slow_store && !fetches.wait_for_store(&wanted);
-        true
+        let waited = entry.fetches.wait_for(&(self.at..self.end)).await;
+        // A slow reader holds up this one only once.
+        self.is_impatient = waited == Waited::InVain;
+        waited != Waited::NotAtAll
     }
 
     /// Continues with a response of the store, and keeps its whole blocks if they were announced.
@@ -262,7 +250,7 @@ impl Reading {
     /// read in the background.
     async fn end_incoming(&mut self) {
         match self.incoming.take().filter(|incoming| incoming.keeping.is_some()) {
-            Some(incoming) if incoming.at >= incoming.to => incoming.finish().await,
+            Some(incoming) if incoming.at >= incoming.to => Box::pin(incoming.finish()).await,
             Some(incoming) => drop(tokio::spawn(incoming.finish())),
             None => {}
         }

@@ -29,7 +29,7 @@ use crate::history::{QUIET, Want};
 use crate::known::Known;
 use crate::reading::{is_lost, read};
 use crate::source::Source;
-use crate::store::asking::Told;
+use crate::store::asking::{Lane, Told};
 use crate::store::upload::Upload;
 use crate::version::{Version, is_tag};
 
@@ -43,7 +43,7 @@ const VERSION_TRIES_MAX: usize = 4;
 const BEFORE: Duration = Duration::from_hours(24 * 365 * 100);
 
 /// The objects that the store is being asked for.
-type Turns = HashMap<Path, Weak<tokio::sync::Mutex<()>>>;
+type Turns = HashMap<(Path, Lane), Weak<tokio::sync::Mutex<()>>>;
 
 /// A store whose objects are read through a [`Cache`]. Cloning is cheap.
 #[derive(Clone, Debug)]

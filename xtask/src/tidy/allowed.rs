@@ -521,18 +521,18 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/object-cache/src/fetches.rs",
-        kinds: &[Locks],
-        reason: "ranges that are being fetched, which other readers wait for",
+        kinds: &[Locks, Clocks],
+        reason: "ranges that are being fetched, and how long other readers wait for them",
     },
     Allowed {
         file: "crates/object-cache/src/reading.rs",
-        kinds: &[Spawns, Clocks],
-        reason: "reads and writes of the disk, beside the tasks that wait for them; how long one reader waits for another",
+        kinds: &[Spawns],
+        reason: "reads and writes of the disk, beside the tasks that wait for them",
     },
     Allowed {
         file: "crates/object-cache/src/store/asking.rs",
         kinds: &[Clocks],
-        reason: "how long a reader waits for the bytes of a new version",
+        reason: "how long a reader waits for the bytes of a new version, and for the answer to another request",
     },
     Allowed {
         file: "crates/object-cache/src/store.rs",

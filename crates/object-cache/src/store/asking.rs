@@ -11,6 +11,7 @@ use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::copy::VersionCopy;
+use crate::fetches::Waited;
 use crate::history::{FRESH, QUIET, Want};
 use crate::journal::{Noted, State};
 use crate::known::Object;
@@ -30,6 +31,16 @@ const RESTART_MAX: Duration = Duration::from_mins(1);
 /// which an answer counts during an outage.
 const NOTE_AFTER_MAX: Duration = Duration::from_mins(10);
 const NOTE_AFTER_SHARE: u32 = 20;
+
+/// How long a request waits for the store's answer to another one, before it asks as well.
+const OVERTAKE_AFTER: Duration = Duration::from_secs(1);
+
+/// Each object has one turn in each lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Lane {
+    Usual,
+    Overtaking,
+}
 
 /// What came with the store's answer.
 #[derive(Default)]
@@ -55,33 +66,63 @@ impl CachedStore {
         if is_fresh() {
             return Ok(Told::default());
         }
-        let turn = self.turn(location).await;
+        // Most requests never get here, and each would have room for this future.
+        Box::pin(async {
+            let turn = tokio::select! {
+                biased;
+                turn = self.turn(location, Lane::Usual) => turn,
+                told = self.overtake(location, options.head, &is_fresh) => return told,
+            };
+            if is_fresh() {
+                return Ok(Told::default());
+            }
+            let request = self.request(location, options).await;
+            Ok(Told { turn: Some(turn), ..self.ask(location, request, options.head).await? })
+        })
+        .await
+    }
+
+    /// Asks for the version alone, once another request has had its turn for long. A store may be slow with one
+    /// answer, and the bytes for this request may be here.
+    async fn overtake(&self, location: &Path, is_shown: bool, is_fresh: impl Fn() -> bool) -> Result<Told> {
+        tokio::time::sleep(OVERTAKE_AFTER).await;
+        let _turn = self.turn(location, Lane::Overtaking).await;
         if is_fresh() {
             return Ok(Told::default());
         }
-        let request = self.request(location, options).await;
-        Ok(Told { turn: Some(turn), ..self.ask(location, request, options.head).await? })
+        // The bytes of a version without a tag have to come with the answer, so its readers stay in the queue.
+        let has_no_tag = || {
+            let newest = self.known().get(location).and_then(|object| object.history.newest().cloned());
+            newest.is_some_and(|newest| newest.meta.e_tag.is_none())
+        };
+        if !has_no_tag() {
+            let told = self.ask(location, GetOptions { head: true, ..GetOptions::default() }, is_shown).await;
+            if !has_no_tag() {
+                return told;
+            }
+        }
+        std::future::pending().await
     }
 
     /// Lets one request at a time ask the store for an object. The others wait, and find its result.
-    async fn turn(&self, location: &Path) -> OwnedMutexGuard<()> {
+    async fn turn(&self, location: &Path, lane: Lane) -> OwnedMutexGuard<()> {
         const TURNS_MAX: usize = 1_000;
         let turn = {
-            let mut turns = locked(&self.turns);
+            let (mut turns, key) = (locked(&self.turns), (location.clone(), lane));
             if turns.len() >= TURNS_MAX {
                 turns.retain(|_, turn| turn.strong_count() > 0);
             }
-            let known = turns.get(location).and_then(std::sync::Weak::upgrade);
+            let known = turns.get(&key).and_then(std::sync::Weak::upgrade);
             known.unwrap_or_else(|| {
                 let turn = Arc::default();
-                turns.insert(location.clone(), Arc::downgrade(&turn));
+                turns.insert(key, Arc::downgrade(&turn));
                 turn
             })
         };
         turn.lock_owned().await
     }
 
-    /// Returns the request to the store. It asks for no bytes if they are here, for all bytes of an object that is
+    /// Returns the request to the store. It asks for no bytes if they are here or on their way, for all bytes of an object that is
     /// known to be small, and else for whole blocks, because only those are kept.
     async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
@@ -91,7 +132,9 @@ impl CachedStore {
             let size = known.meta.size;
             head = match range.map_or(Ok(0..size), |range| range.as_range(size)) {
                 Ok(wanted) if !wanted.is_empty() => {
-                    has(self.copy(&known).await, self.cache.shared.buffers.clone(), wanted.start).await
+                    let copy = self.copy(&known).await;
+                    copy.entry().is_some_and(|entry| entry.fetches.bring(&wanted))
+                        || has(copy, self.cache.shared.buffers.clone(), wanted.start).await
                 }
                 // The object may have grown.
                 _ => true,
@@ -183,11 +226,15 @@ impl CachedStore {
     /// is a newer one if the object was just replaced.
     async fn prefetched(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
         let fetch = async {
-            let copy = self.find_copy(meta).await;
+            let (copy, all) = (self.find_copy(meta).await, 0..meta.size);
+            let answer = answer.filter(|answer| answer.range == all);
+            if let Some(entry) = copy.entry().filter(|_| answer.is_none()) {
+                while entry.fetches.wait_for(&all).await == Waited::AWhile {}
+            }
             if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
                 return None;
             }
-            let answer = match answer.filter(|answer| answer.range == (0..meta.size)) {
+            let answer = match answer {
                 Some(answer) => answer,
                 None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
             };

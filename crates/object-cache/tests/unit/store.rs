@@ -91,6 +91,7 @@ async fn the_first_answer_of_the_store_is_read_and_kept() {
 struct Served {
     _home: tempfile::TempDir,
     bucket: Arc<InMemory>,
+    source: Arc<ThrottledStore<ChunkedStore>>,
     clock: host::sim::ManualClock,
     cache: Cache,
     store: CachedStore,
@@ -110,8 +111,9 @@ impl Served {
         let bucket = Arc::new(InMemory::new());
         let config = ThrottleConfig { wait_get_per_call: slow, ..ThrottleConfig::default() };
         let source = ThrottledStore::new(ChunkedStore::new(Arc::clone(&bucket) as _, piece_bytes), config);
-        let store = CachedStore::new(&cache, "memory", Arc::new(source));
-        Served { _home: home, bucket, clock, cache, store }
+        let source = Arc::new(source);
+        let store = CachedStore::new(&cache, "memory", Arc::clone(&source) as _);
+        Served { _home: home, bucket, source, clock, cache, store }
     }
 
     async fn put(&self, byte: u8, len: usize) {

@@ -77,3 +77,41 @@ async fn a_request_ends_although_the_object_changes_faster_than_its_footer_comes
     }
     assert!(served.store.now() >= began + Duration::from_secs(10));
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_slow_answer_of_the_store_holds_up_other_readers_for_a_second() {
+    let served = Served::new(Duration::ZERO);
+    served.put(7, 8 << 20).await;
+    served.read(0..9).await.unwrap();
+    served.clock.advance(FRESH);
+    served.source.config_mut(|config| config.wait_get_per_call = Duration::from_secs(20));
+    let began = tokio::time::Instant::now();
+    let others = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        served.source.config_mut(|config| config.wait_get_per_call = Duration::ZERO);
+        let read = tokio::join!(served.read(0..9), served.read(6 << 20..7 << 20));
+        (read.0.unwrap(), read.1.unwrap(), began.elapsed().as_millis())
+    };
+    let (slow, others) = tokio::join!(served.read(1 << 20..2 << 20), others);
+    assert_eq!((slow.unwrap(), others), (7, (7, 7, 1_100)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_object_is_downloaded_once_whatever_begins_meanwhile() {
+    const LEN: usize = 3 << 20;
+    let last = GetOptions { range: Some(GetRange::Suffix(100)), ..GetOptions::default() };
+    for second in [last, GetOptions { head: true, ..GetOptions::default() }, GetOptions::default()] {
+        let (served, location) = (Served::in_pieces(Duration::ZERO, 64 << 10), Path::from("a"));
+        served.put(7, LEN).await;
+        let begun = served.store.get(&location).await.unwrap();
+        served.clock.advance(Duration::from_millis(300));
+        let first = async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            begun.bytes().await.unwrap().len()
+        };
+        let other = async { served.store.get_opts(&location, second.clone()).await?.bytes().await };
+        let (first, other) = tokio::join!(first, other);
+        assert!(first == LEN && other.unwrap().iter().all(|byte| *byte == 7));
+        assert_eq!(served.cache.counters().source_bytes, LEN as u64, "{second:?}");
+    }
+}
