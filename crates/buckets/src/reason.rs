@@ -38,14 +38,11 @@ const CODES: [(&[&str], &str); 8] = [
 /// The code with which the daemon refuses a request that it has sent itself.
 pub const ITSELF: &str = "RequestLoop";
 /// Words of the library for an answer that breaks the protocol. The next one would be the same.
-const MISFORMED: [&str; 5] = [
-    "non UTF-8",
-    "non-ASCII",
-    "Invalid last modified",
-    "non-partial response",
-    "Header missing from response",
-];
+const MISFORMED: [&str; 4] =
+    ["non UTF-8", "non-ASCII", "Invalid last modified", "Header missing from response"];
 const NOT_UNDERSTOOD: &str = "the headers of the store's answer are not understood";
+const NO_RANGES: &str =
+    "the store, or a proxy before it, ignores the header Range and sends all of an object for a part of it";
 const ANOTHER_REGION: &str = "the bucket is in another region: set AWS_REGION";
 const KEYS: &str =
     "S3 takes AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
@@ -79,6 +76,7 @@ impl Reason {
                 "the store cannot do this".to_owned()
             }
             (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
+            (None, None, _) if text.contains("non-partial response") => NO_RANGES.to_owned(),
             (None, None, _) if MISFORMED.iter().any(|words| text.contains(words)) => {
                 NOT_UNDERSTOOD.to_owned()
             }
@@ -102,7 +100,7 @@ impl Reason {
             // A response with a code but no status began with 200, and then reported a failure.
             None => {
                 matches!(error, Store::Generic { .. })
-                    && ![ANOTHER_REGION, PLAIN_HTTP, NOT_UNDERSTOOD].contains(&what.as_str())
+                    && ![ANOTHER_REGION, PLAIN_HTTP, NOT_UNDERSTOOD, NO_RANGES].contains(&what.as_str())
             }
         };
         Reason { what, status, code: code.map(str::to_owned), is_transient }
@@ -191,6 +189,12 @@ mod tests {
             assert!(found.to_string().starts_with(what), "{found}");
             assert!(!found.is_transient() && !found.to_string().contains("secret"), "{found}");
         }
+    }
+
+    #[test]
+    fn a_store_that_ignores_ranges_is_named() {
+        let found = reason("Received non-partial response when range requested");
+        assert!(found.to_string().contains("ignores the header Range") && !found.is_transient(), "{found}");
     }
 
     #[test]
