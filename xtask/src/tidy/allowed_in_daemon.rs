@@ -86,7 +86,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "what the system says of this process stands in /proc",
     },
     Allowed {
-        file: "crates/loghold/src/server/http/router.rs",
+        file: "crates/loghold/src/server/http/route.rs",
         kinds: &[Spawns],
         reason: "a destructive call ends and is noted, also if its client goes away",
     },

@@ -274,13 +274,19 @@ pub(super) fn chunk(call: &Call, OneChunk { id }: OneChunk) -> Result<Json<Chunk
 }
 
 /// Looks in memory first. Only chunks that are not found there need the disks.
-pub(super) async fn find(
+#[expect(
+    clippy::manual_async_fn,
+    reason = "its future would keep the headers, and hyper would need a new buffer"
+)]
+pub(super) fn find(
     Call { now, .. }: Call,
     Finding { dataset, block }: Finding,
-) -> Result<Json<Found>, Problem> {
-    match now.worker.hold.find_chunk(dataset.0.id, block.0) {
-        Some(chunk) => Ok(Json(Found::new(&chunk))),
-        None => blocking(move || Ok(Json(found(&now.worker.hold, &dataset.0, block.0)?))).await,
+) -> impl Future<Output = Result<Json<Found>, Problem>> {
+    async move {
+        match now.worker.hold.find_chunk(dataset.0.id, block.0) {
+            Some(chunk) => Ok(Json(Found::new(&chunk))),
+            None => blocking(move || Ok(Json(found(&now.worker.hold, &dataset.0, block.0)?))).await,
+        }
     }
 }
 

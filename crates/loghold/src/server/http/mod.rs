@@ -6,6 +6,7 @@ mod body;
 mod call;
 mod coverage;
 mod events;
+mod given;
 mod headers;
 mod history;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
@@ -26,6 +27,7 @@ mod ready;
 #[cfg(test)]
 mod reference;
 mod reply;
+mod route;
 mod router;
 mod routes;
 mod stream_metrics;
@@ -36,7 +38,6 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use data_manager::Hold;
 use host::locked;
 use http_server::{Listener, Server};
@@ -47,6 +48,7 @@ use tokio::task::spawn_blocking;
 use crate::server::daemon::Daemon;
 use crate::server::http::api::Api;
 use crate::server::http::call::Client;
+use crate::server::http::router::Router;
 use crate::server::s3::Rest;
 use crate::stop_signal::end_of;
 
@@ -57,14 +59,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct Http {
     api: Arc<Api>,
-    router: Router,
+    router: Arc<Router>,
 }
 
 impl Http {
     pub(super) fn new(daemon: &Arc<Daemon>, rest: &Arc<Rest>) -> Http {
         let routes = routes::all();
         let api = Arc::new(Api::new(daemon, rest, openapi::of(&routes)));
-        Http { router: router::of(routes, &api), api }
+        Http { router: Arc::new(Router::new(routes, &api)), api }
     }
 
     /// Answers operators and their programs until the daemon stops.
@@ -86,8 +88,8 @@ impl Http {
         client: Client,
         running: watch::Receiver<()>,
     ) {
-        let http = self.clone();
-        let answer = move |request| router::answer(http.router.clone(), &http.api, request, client);
+        let router = Arc::clone(&self.router);
+        let answer = move |request| router.answer(request, client);
         let end = async {
             tokio::select! {
                 () = end_of(running) => {}

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::server::http::reply::{JSON, Problem};
-use crate::server::http::router::Route;
+use crate::server::http::route::Route;
 
 /// Returns the description of these routes in the format of `OpenAPI`.
 pub(super) fn of(routes: &[Route]) -> Value {

@@ -3,7 +3,7 @@
 use hyper::Method;
 
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
-use crate::server::http::router::{Path, Route};
+use crate::server::http::route::{Path, Route};
 use crate::server::http::{hold, log, metrics, overview, ready, streams, upkeep};
 use crate::server::token::Scope::{Administer, Append, Read};
 

@@ -1,0 +1,249 @@
+//! `Route`: what can be done with a path. It checks what all routes have in common: the scope, the parameters, the
+//! headers and the body.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequestParts, RawPathParams, Request};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
+use hyper::header::HeaderMap;
+use hyper::http::request::Parts;
+use hyper::{Method, Response, StatusCode};
+use schemars::generate::SchemaSettings;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::server::http::api::Api;
+use crate::server::http::body::expect_empty;
+use crate::server::http::call::{Call, Client, blocking};
+use crate::server::http::given::{Given, not_utf8};
+use crate::server::http::headers::{IDEMPOTENCY_KEY, expect_none, expect_unconditional};
+use crate::server::http::reply::{Problem, Reply};
+use crate::server::token::{Scope, Scopes};
+
+/// The parameter that all paths of a stream have. It is given to their functions in the [`Call`].
+const STREAM: &str = "stream";
+
+pub(super) type Answer = Result<Response<Body>, Problem>;
+
+/// Answers a call, given the texts of its parameters.
+type Run = Box<dyn Fn(Call, Given) -> BoxFuture<'static, Answer> + Send + Sync>;
+
+/// What can be done with a path. Its parameters and its answer follow from the types of its function.
+pub(super) struct Route {
+    pub(super) method: Method,
+    /// Names in braces are parameters.
+    pub(super) path: &'static str,
+    /// Those names.
+    pub(super) in_path: Vec<&'static str>,
+    pub(super) what: &'static str,
+    /// `None` for a probe, which anybody may send.
+    pub(super) scope: Option<Scope>,
+    /// The schemas of its parameters by name, and the names of those that are required.
+    pub(super) parameters: (Map<String, Value>, Vec<String>),
+    /// The media type of the request's body, if it takes one.
+    pub(super) body: Option<&'static str>,
+    pub(super) status: StatusCode,
+    pub(super) schema: fn(&mut SchemaGenerator) -> Option<Schema>,
+    /// The media types of an answer that is not JSON.
+    pub(super) texts: &'static [&'static str],
+    /// Whether each call leaves a line in the daemon's output.
+    is_destructive: bool,
+    run: Run,
+}
+
+/// A route without its function.
+pub(super) struct Path(
+    pub(super) Method,
+    pub(super) &'static str,
+    pub(super) Option<Scope>,
+    pub(super) &'static str,
+);
+
+/// Who has sent a request.
+#[derive(Clone, Copy)]
+pub(super) struct Caller(pub(super) Client, pub(super) Scopes);
+
+impl Path {
+    /// Answers with a function that waits for nothing but futures.
+    pub(super) fn at_once<P, R, F>(self, answer: fn(Call, P) -> F) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        R: Reply,
+        F: Future<Output = Result<R, Problem>> + Send + 'static,
+    {
+        self.route::<P, R>(Box::new(move |call, given| {
+            // An async block around the answer would have room for it twice, and copy it.
+            match given.read() {
+                Ok(parameters) => Box::pin(answer(call, parameters).map_ok(R::response)),
+                Err(problem) => refusal(problem),
+            }
+        }))
+    }
+
+    /// Answers with a function that may read directories, or go through a million chunks.
+    pub(super) fn in_thread<P, R>(self, answer: fn(&Call, P) -> Result<R, Problem>) -> Route
+    where
+        P: DeserializeOwned + JsonSchema + 'static,
+        R: Reply,
+    {
+        self.route::<P, R>(Box::new(move |call, given| {
+            Box::pin(blocking(move || Ok(answer(&call, given.read()?)?.response())))
+        }))
+    }
+
+    fn route<P: JsonSchema, R: Reply>(self, run: Run) -> Route {
+        let Path(method, path, scope, what) = self;
+        let schema = SchemaSettings::draft2020_12()
+            .with(|own| own.inline_subschemas = true)
+            .into_generator()
+            .into_root_schema_for::<P>();
+        let mut properties = schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
+        let mut required: Vec<String> = schema
+            .get("required")
+            .and_then(|names| serde_json::from_value(names.clone()).ok())
+            .unwrap_or_default();
+        if path.contains("{stream}") {
+            let meaning = "The name of the stream: 1 to 249 of A-Z a-z 0-9 . _ -";
+            properties.insert(STREAM.to_owned(), json!({ "type": "string", "description": meaning }));
+            required.push(STREAM.to_owned());
+        }
+        let is_destructive = method == Method::DELETE || scope == Some(Scope::Administer);
+        let (parameters, texts) = ((properties, required), &["text/plain"]);
+        Route {
+            method,
+            path,
+            in_path: path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect(),
+            what,
+            scope,
+            parameters,
+            body: None,
+            status: R::STATUS,
+            schema: R::schema,
+            texts,
+            is_destructive,
+            run,
+        }
+    }
+}
+
+impl fmt::Debug for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.method, self.path)
+    }
+}
+
+impl Route {
+    pub(super) fn taking(self, body: &'static str) -> Route {
+        Route { body: Some(body), ..self }
+    }
+
+    pub(super) fn giving(self, texts: &'static [&'static str]) -> Route {
+        Route { texts, ..self }
+    }
+
+    /// The checks come before the future, so that it has no room for the request. Each copy of a future costs time.
+    pub(super) fn answer(
+        self: &Arc<Route>,
+        api: Arc<Api>,
+        caller: Caller,
+        request: Request,
+    ) -> BoxFuture<'static, Answer> {
+        let (head, body) = request.into_parts();
+        if !self.is_destructive {
+            return self.try_answer(api, caller, head, body).unwrap_or_else(refusal);
+        }
+        let (route, said) = (Arc::clone(self), format!("{} {}", head.method, head.uri));
+        // In a task of its own, so that the line is written even if the client goes away.
+        let answer = tokio::spawn(async move {
+            let notes = api.daemon.notes();
+            let answer = route.try_answer(api, caller, head, body).unwrap_or_else(refusal).await;
+            let outcome = answer
+                .as_ref()
+                .map_or_else(|problem| format!("refused ({})", problem.code), |_| "done".to_owned());
+            notes.tell(&format!("{said}: {outcome}"));
+            answer
+        });
+        Box::pin(answer.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))
+    }
+
+    fn try_answer(
+        self: &Arc<Route>,
+        api: Arc<Api>,
+        Caller(client, scopes): Caller,
+        mut head: Parts,
+        mut body: Body,
+    ) -> Result<BoxFuture<'static, Answer>, Problem> {
+        let of_query = |query| Given::of(query, &self.parameters.0, &self.in_path);
+        let (mut given, mut stream) = (head.uri.query().map(of_query).transpose()?.unwrap_or_default(), None);
+        if !self.in_path.is_empty() {
+            // This extractor waits for nothing.
+            let named = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
+            let named = named.and_then(Result::ok).ok_or_else(not_utf8)?;
+            for (name, text) in &named {
+                if name == STREAM {
+                    stream = Some(text.to_owned());
+                } else {
+                    given.add(name, text);
+                }
+            }
+        }
+        let mut call = Call {
+            now: api.daemon.now(),
+            stream,
+            api,
+            method: head.method,
+            headers: head.headers,
+            body: Body::empty(),
+            client,
+            scopes,
+        };
+        self.scope.map_or(Ok(()), |scope| call.expect(scope))?;
+        self.expect_usable(&call.headers)?;
+        if self.body.is_some() {
+            std::mem::swap(&mut call.body, &mut body);
+        }
+        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| self.method == Method::GET);
+        let is_allowed =
+            tokens.zip(self.scope).and_then(|(tokens, scope)| tokens.watch(&call.headers, scope));
+        if body.is_end_stream() && is_allowed.is_none() {
+            return Ok((self.run)(call, given));
+        }
+        let route = Arc::clone(self);
+        Ok(Box::pin(async move {
+            expect_empty(body).await?;
+            let answer = (route.run)(call, given).await?;
+            Ok(match is_allowed.filter(|_| answer.body().size_hint().exact().is_none()) {
+                Some(is_allowed) => answer.map(|body| while_allowed(body, is_allowed)),
+                None => answer,
+            })
+        }))
+    }
+
+    pub(super) fn is_in_path(&self, parameter: &str) -> bool {
+        self.in_path.contains(&parameter)
+    }
+
+    /// Fails if a header asks for something that this route does not do.
+    fn expect_usable(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        // Only appends remember keys. `PUT` and `DELETE` need none, because they may be repeated anyway.
+        if self.method == Method::POST && self.scope != Some(Scope::Append) {
+            expect_none(headers, IDEMPOTENCY_KEY)?;
+        }
+        if self.method == Method::GET { Ok(()) } else { expect_unconditional(headers) }
+    }
+}
+
+/// Breaks a streamed answer off before its next piece, once a reload has taken its token away.
+fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
+    let checked =
+        move |piece| if is_allowed() { piece } else { Err(axum::Error::new("the token was removed")) };
+    Body::from_stream(body.into_data_stream().map(checked))
+}
+
+pub(super) fn refusal(problem: Problem) -> BoxFuture<'static, Answer> {
+    Box::pin(std::future::ready(Err(problem)))
+}
