@@ -3,12 +3,13 @@
 
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::locked;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 
@@ -18,6 +19,10 @@ const AHEAD_BYTES_MAX: u64 = WHOLE_BYTES;
 
 /// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
 const COMING_MAX: Duration = Duration::from_secs(1);
+
+/// A fetch for which the store has sent nothing for this long counts as stalled. Readers look for that in between.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// How the wait for another reader's fetch has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +40,8 @@ pub(crate) struct Fetches {
     running: Mutex<Vec<Arc<Coming>>>,
     /// Tells readers that more bytes have arrived, or that a fetch has ended.
     moved: Notify,
+    /// How many fetches have ended.
+    ended: AtomicU64,
 }
 
 /// A range that is being fetched.
@@ -43,8 +50,8 @@ struct Coming {
     range: Range<u64>,
     /// The offset of the next bytes that the store will send.
     reached: AtomicU64,
-    /// Whether its reader is waiting for the store.
-    is_awaited: AtomicBool,
+    /// Since when its reader is waiting for the store, if it is.
+    awaited: Mutex<Option<Instant>>,
 }
 
 impl Coming {
@@ -56,19 +63,32 @@ impl Coming {
             && wanted.start.saturating_sub(self.reached.load(Ordering::Relaxed)) <= AHEAD_BYTES_MAX
             && (wanted.end <= self.range.end || self.range.end - wanted.start > BLOCK_BYTES)
     }
+
+    fn is_stalled(&self) -> bool {
+        locked(&self.awaited).is_some_and(|since| since.elapsed() >= SILENCE_MAX)
+    }
 }
 
 impl Fetches {
     /// Announces that these bytes are being fetched.
     pub(crate) fn begin(self: &Arc<Self>, range: Range<u64>) -> Fetch {
-        let coming = Arc::new(Coming { reached: range.start.into(), range, is_awaited: true.into() });
+        let awaited = Some(Instant::now()).into();
+        let coming = Arc::new(Coming { reached: range.start.into(), range, awaited });
         locked(&self.running).push(Arc::clone(&coming));
         Fetch { coming, all: Arc::clone(self) }
     }
 
-    /// Returns true if a fetch will soon bring the bytes with which this range begins.
+    /// Returns true if a fetch will soon bring the bytes with which this range begins. A stalled fetch does not
+    /// count, so one more reader asks. If its fetch stalls too, the store is slow, and more requests would not help.
     pub(crate) fn bring(&self, wanted: &Range<u64>) -> bool {
-        locked(&self.running).iter().any(|coming| coming.brings(wanted))
+        let running = locked(&self.running);
+        let mut bringing = running.iter().filter(|coming| coming.brings(wanted));
+        bringing.next().is_some_and(|first| !first.is_stalled() || bringing.next().is_some())
+    }
+
+    /// Returns a number that changes before a fetch stops to count for [`Fetches::bring`] because it has ended.
+    pub(crate) fn ended(&self) -> u64 {
+        self.ended.load(Ordering::SeqCst)
     }
 
     /// If there is such a fetch, waits until any fetch has moved.
@@ -78,9 +98,10 @@ impl Fetches {
         if !self.bring(wanted) {
             return Waited::NotAtAll;
         }
-        // A slow store would not be faster with a second request, also if its answer has come just now.
         let is_slow_store = self.wait_for_store(wanted);
-        let is_stuck = tokio::time::timeout(COMING_MAX, moved).await.is_err();
+        let time_max = if is_slow_store { LOOK_EVERY } else { COMING_MAX };
+        let is_stuck = tokio::time::timeout(time_max, moved).await.is_err();
+        // If the store's answer has come just now, its reader has had no time to take it.
         if is_stuck && !is_slow_store && !self.wait_for_store(wanted) {
             Waited::InVain
         } else {
@@ -90,7 +111,7 @@ impl Fetches {
 
     /// Returns true if there is such a fetch, and its reader is waiting for the store.
     fn wait_for_store(&self, wanted: &Range<u64>) -> bool {
-        let is_it = |coming: &Arc<Coming>| coming.brings(wanted) && coming.is_awaited.load(Ordering::Relaxed);
+        let is_it = |coming: &Arc<Coming>| coming.brings(wanted) && locked(&coming.awaited).is_some();
         locked(&self.running).iter().any(is_it)
     }
 }
@@ -105,7 +126,7 @@ pub(crate) struct Fetch {
 
 impl Fetch {
     pub(crate) fn set_awaited(&self, is_awaited: bool) {
-        self.coming.is_awaited.store(is_awaited, Ordering::Relaxed);
+        *locked(&self.coming.awaited) = is_awaited.then(Instant::now);
     }
 
     pub(crate) fn set_reached(&self, offset: u64) {
@@ -124,6 +145,7 @@ impl Fetch {
 
 impl Drop for Fetch {
     fn drop(&mut self) {
+        self.all.ended.fetch_add(1, Ordering::SeqCst);
         self.note(false);
     }
 }

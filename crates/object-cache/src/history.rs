@@ -101,6 +101,8 @@ pub(crate) struct History {
     permitted: Option<Duration>,
     /// Answers to requests that were sent before this time are known to be out of date.
     valid_from: Duration,
+    /// When the store refused access, until it permits a request that was sent later.
+    refused: Option<Duration>,
 }
 
 impl Kept {
@@ -130,6 +132,12 @@ impl Kept {
 }
 
 impl History {
+    /// Returns the history of an object to which the store has refused access. An answer that was on its way may
+    /// still bring a version, and so may a list. No other request gets that version without the store's permission.
+    pub(crate) fn refused(now: Duration) -> History {
+        History { refused: Some(now), ..History::default() }
+    }
+
     fn all(&self) -> impl Iterator<Item = &Kept> {
         self.next.iter().map(|next| &next.0).chain(&self.shown).chain(&self.earlier)
     }
@@ -144,9 +152,9 @@ impl History {
         self.shown.as_ref().map(|kept| (&kept.version, kept.confirmed))
     }
 
-    /// Returns when the store was asked for its last answer.
+    /// Returns when the store was asked for its last answer. `None` if that must not be repeated in an outage.
     pub(crate) fn told(&self) -> Option<Duration> {
-        self.told
+        self.told.filter(|_| self.refused.is_none())
     }
 
     /// Returns when the bytes of any version were last asked for.
@@ -156,7 +164,8 @@ impl History {
 
     /// Returns true if the store need not be asked for a request that has arrived at this time.
     pub(crate) fn is_fresh(&self, want: &Want<'_>, arrived: Duration) -> bool {
-        let Some(asked) = self.permitted.filter(|asked| *asked >= self.valid_from) else { return false };
+        let is_valid = |asked: &Duration| *asked >= self.valid_from && self.refused.is_none();
+        let Some(asked) = self.permitted.filter(is_valid) else { return false };
         let newest = self.shown.as_ref().and(self.all().next());
         let time = match (want, newest) {
             (_, Some(newest)) if !newest.is_described || newest.version.meta.e_tag.is_none() => return false,
@@ -172,7 +181,9 @@ impl History {
 
     /// Notes the answer to a request that was sent at `asked`: a version, and whether its headers came with it.
     pub(crate) fn record(&mut self, found: Version, is_described: bool, asked: Duration, now: Duration) {
-        self.permitted = self.permitted.max(is_described.then_some(asked));
+        if is_described {
+            self.permit(asked);
+        }
         if !self.takes(asked) {
             // A later list has confirmed the version, and this answer has the headers for it.
             let same = self.shown.as_mut().filter(|kept| !kept.is_described && is_described);
@@ -215,7 +226,7 @@ impl History {
 
     /// Notes that the store had no such object when it was asked.
     pub(crate) fn record_absence(&mut self, asked: Duration) {
-        self.permitted = self.permitted.max(Some(asked));
+        self.permit(asked);
         if self.takes(asked) {
             self.retire();
         }
@@ -235,7 +246,7 @@ impl History {
             version.content.note_use(read);
             Kept { version: Arc::new(version), confirmed, read, is_from_before: true, is_described: false }
         });
-        (self.told, self.valid_from) = (Some(confirmed), now);
+        (self.told, self.valid_from, self.refused) = (Some(confirmed), now, None);
         self.earlier.retain(|kept| now.saturating_sub(kept.confirmed) < EARLIER_MAX);
     }
 
@@ -358,6 +369,11 @@ impl History {
     }
 
     /// Makes all versions earlier ones.
+    fn permit(&mut self, asked: Duration) {
+        self.permitted = self.permitted.max(Some(asked));
+        self.refused.take_if(|refused| asked >= *refused);
+    }
+
     fn retire(&mut self) {
         self.earlier.splice(..0, self.next.take().map(|next| next.0).into_iter().chain(self.shown.take()));
         self.earlier.truncate(EARLIER_COUNT_MAX);

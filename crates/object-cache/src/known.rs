@@ -58,8 +58,10 @@ impl Known {
         self.objects.get_mut(location)
     }
 
-    pub(crate) fn forget(&mut self, location: &Path) -> Option<Object> {
-        self.objects.remove(location)
+    /// Forgets all about an object but that the store has refused it. Returns what was known.
+    pub(crate) fn refuse(&mut self, location: &Path, now: Duration) -> Object {
+        let refused = Object { history: History::refused(now), wanted: now, noted: None };
+        std::mem::replace(self.wanted(location, now), refused)
     }
 
     fn forget_oldest(&mut self, mut count: usize) {

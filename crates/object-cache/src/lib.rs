@@ -58,6 +58,7 @@ mod room;
 mod sizes;
 mod source;
 mod store;
+mod turns;
 mod verified;
 mod version;
 

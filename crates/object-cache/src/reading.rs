@@ -80,8 +80,12 @@ pub(crate) async fn read(
         cache.note_use(entry);
     }
     let has_all = |answer: &GetResult| answer.range.start <= range.start && range.end <= answer.range.end;
+    // Any missing byte of a small object would be fetched with all others, as this answer has them.
+    let size = version.meta.size;
+    let fills =
+        |answer: &GetResult| size <= WHOLE_BYTES && answer.range == (0..size) && !reading.copy.is_whole();
     if let Some(answer) = answer.filter(has_all)
-        && !has(reading.copy.clone(), cache.shared.buffers.clone(), range.start).await
+        && (fills(&answer) || !has(reading.copy.clone(), cache.shared.buffers.clone(), range.start).await)
     {
         let fetch = reading.copy.entry().map(|entry| entry.fetches.begin(answer.range.clone()));
         reading.take(answer, fetch);
@@ -111,6 +115,7 @@ pub(crate) fn last_bytes(copy: &VersionCopy, buffers: &Buffers, size: u64, len: 
 impl Reading {
     async fn next(mut self) -> Result<Option<(Bytes, Reading)>> {
         while self.at < self.end {
+            let ended = self.copy.entry().map(|entry| entry.fetches.ended());
             let piece = if let Some(incoming) = &mut self.incoming {
                 match incoming.next().await {
                     Some(Ok(piece)) => incoming.wanted(piece, self.at, self.end),
@@ -125,7 +130,7 @@ impl Reading {
                 piece
             } else {
                 // Most readings never get here, and each would have room for this future.
-                Box::pin(self.ask()).await?;
+                Box::pin(self.ask(ended)).await?;
                 continue;
             };
             if piece.is_empty() {
@@ -171,8 +176,9 @@ impl Reading {
         Some(piece)
     }
 
-    /// Requests all missing bytes from here on. If they will be kept, the request covers whole blocks.
-    async fn ask(&mut self) -> Result<()> {
+    /// Requests all missing bytes from here on. If they will be kept, the request covers whole blocks. `ended` is
+    /// the number of ended fetches from before the look at the disk.
+    async fn ask(&mut self, ended: Option<u64>) -> Result<()> {
         if matches!(&self.copy, VersionCopy::File(file) if file.is_changed()) {
             return Err(replaced(&self.version.meta.location));
         }
@@ -202,8 +208,10 @@ impl Reading {
             range: Some(GetRange::Bounded(from..to)),
             ..GetOptions::default()
         };
-        // Another reader may have begun while this one looked at the disk.
-        if !self.is_impatient && entry.as_ref().is_some_and(|entry| entry.fetches.bring(&(at..end))) {
+        // Another fetch may have begun or ended while this reader looked at the disk.
+        let has_news =
+            |entry: &Arc<Entry>| entry.fetches.bring(&(at..end)) || Some(entry.fetches.ended()) != ended;
+        if !self.is_impatient && entry.as_ref().is_some_and(has_news) {
             self.fruitless -= 1;
             return Ok(());
         }

@@ -4,9 +4,8 @@ mod asking;
 mod choosing;
 mod upload;
 
-use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,8 +28,9 @@ use crate::history::{QUIET, Want};
 use crate::known::Known;
 use crate::reading::{is_lost, read};
 use crate::source::Source;
-use crate::store::asking::{Lane, Told};
+use crate::store::asking::Told;
 use crate::store::upload::Upload;
+use crate::turns::Turns;
 use crate::version::{Version, is_tag};
 
 /// How many objects of a listing are processed at the same time.
@@ -42,9 +42,6 @@ const VERSION_TRIES_MAX: usize = 4;
 /// The store's own time begins this long before that of its clock, so that it includes earlier processes.
 const BEFORE: Duration = Duration::from_hours(24 * 365 * 100);
 
-/// The objects that the store is being asked for.
-type Turns = HashMap<(Path, Lane), Weak<tokio::sync::Mutex<()>>>;
-
 /// A store whose objects are read through a [`Cache`]. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct CachedStore {
@@ -55,7 +52,7 @@ pub struct CachedStore {
     /// Whether only copies are read, and the store is never asked.
     is_copies_only: bool,
     known: Arc<Mutex<Known>>,
-    turns: Arc<Mutex<Turns>>,
+    turns: Arc<Turns>,
 }
 
 impl CachedStore {
@@ -121,7 +118,10 @@ impl CachedStore {
         let (want, mut tried) = (want(options), Vec::new());
         loop {
             let mut told = self.refresh(location, options, &want).await?;
-            let version = self.choose(location, &want, &mut told).await?;
+            let version = match told.own.take() {
+                Some(own) => own,
+                None => self.choose(location, &want, &mut told).await?,
+            };
             let is_last = tried.len() + 1 >= VERSION_TRIES_MAX || tried.contains(&version.meta.e_tag);
             tried.push(version.meta.e_tag.clone());
             match self.answer(&version, options, told).await {
@@ -164,7 +164,7 @@ impl CachedStore {
             Failed::Request(Error::Generic { store: "object-cache", source })
         })?;
         let reader = options.extensions.get::<Reader>();
-        let Told { answer, turn, from_memory } = told;
+        let Told { answer, turn, from_memory, .. } = told;
         let body = if options.head || range.is_empty() {
             stream::empty().boxed()
         } else {

@@ -531,8 +531,13 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/object-cache/src/store/asking.rs",
-        kinds: &[Clocks],
-        reason: "how long a reader waits for the bytes of a new version, and for the answer to another request",
+        kinds: &[Clocks, Spawns],
+        reason: "the download of a new version, and how long a reader waits for that or for the answer to another request",
+    },
+    Allowed {
+        file: "crates/object-cache/src/turns.rs",
+        kinds: &[Locks],
+        reason: "requests that wait for the store's answer to another one",
     },
     Allowed {
         file: "crates/object-cache/src/store.rs",

@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use buckets::{FromMemory, Reason};
 use futures_util::TryStreamExt;
-use host::locked;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
-use tokio::sync::OwnedMutexGuard;
 
 use crate::copy::VersionCopy;
 use crate::fetches::Waited;
@@ -19,6 +17,7 @@ use crate::reading::{has, is_lost, is_refusal, read};
 use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 use crate::source::without_empty_tag;
 use crate::store::CachedStore;
+use crate::turns::{Lane, Turn};
 use crate::version::{Version, is_same};
 
 /// How long a request waits for all bytes of a new version.
@@ -35,20 +34,15 @@ const NOTE_AFTER_SHARE: u32 = 20;
 /// How long a request waits for the store's answer to another one, before it asks as well.
 const OVERTAKE_AFTER: Duration = Duration::from_secs(1);
 
-/// Each object has one turn in each lane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Lane {
-    Usual,
-    Overtaking,
-}
-
 /// What came with the store's answer.
 #[derive(Default)]
 pub(super) struct Told {
     /// The response, if it has bytes.
     pub(super) answer: Option<GetResult>,
     /// Held until the response is being read, because other requests wait for its bytes.
-    pub(super) turn: Option<OwnedMutexGuard<()>>,
+    pub(super) turn: Option<Turn>,
+    /// The version of this response, if it has no tag. No other response can be matched to it.
+    pub(super) own: Option<Arc<Version>>,
     pub(super) from_memory: Option<FromMemory>,
 }
 
@@ -67,59 +61,59 @@ impl CachedStore {
             return Ok(Told::default());
         }
         // Most requests never get here, and each would have room for this future.
-        Box::pin(async {
-            let turn = tokio::select! {
+        Box::pin(self.ask_in_turn(location, options, is_fresh)).await
+    }
+
+    /// Lets one request at a time ask the store for an object. The others wait, and find its result.
+    async fn ask_in_turn(
+        &self,
+        location: &Path,
+        options: &GetOptions,
+        is_fresh: impl Fn() -> bool,
+    ) -> Result<Told> {
+        let mut turn = if self.has_no_tag(location) {
+            None
+        } else {
+            tokio::select! {
                 biased;
-                turn = self.turn(location, Lane::Usual) => turn,
-                told = self.overtake(location, options.head, &is_fresh) => return told,
-            };
-            if is_fresh() {
-                return Ok(Told::default());
+                turn = self.turns.take(location, Lane::Usual) => Some(turn).filter(Turn::is_worth_it),
+                told = self.overtake(location, options.head, &is_fresh) => match told? {
+                    told if told.own.is_none() => return Ok(told),
+                    _ => None,
+                },
             }
-            let request = self.request(location, options).await;
-            Ok(Told { turn: Some(turn), ..self.ask(location, request, options.head).await? })
-        })
-        .await
+        };
+        if is_fresh() {
+            return Ok(Told::default());
+        }
+        let request = self.request(location, options).await;
+        let told = self.ask(location, request, options.head).await;
+        let is_for_others = match &told {
+            Ok(told) => told.own.is_none(),
+            // A store that is in trouble gets no more requests than before.
+            Err(error) => Reason::of(error).is_transient(),
+        };
+        if let Some(turn) = turn.take_if(|_| !is_for_others) {
+            turn.release_all();
+        }
+        Ok(Told { turn, ..told? })
     }
 
     /// Asks for the version alone, once another request has had its turn for long. A store may be slow with one
     /// answer, and the bytes for this request may be here.
     async fn overtake(&self, location: &Path, is_shown: bool, is_fresh: impl Fn() -> bool) -> Result<Told> {
         tokio::time::sleep(OVERTAKE_AFTER).await;
-        let _turn = self.turn(location, Lane::Overtaking).await;
+        let _turn = self.turns.take(location, Lane::Overtaking).await;
         if is_fresh() {
             return Ok(Told::default());
         }
-        // The bytes of a version without a tag have to come with the answer, so its readers stay in the queue.
-        let has_no_tag = || {
-            let newest = self.known().get(location).and_then(|object| object.history.newest().cloned());
-            newest.is_some_and(|newest| newest.meta.e_tag.is_none())
-        };
-        if !has_no_tag() {
-            let told = self.ask(location, GetOptions { head: true, ..GetOptions::default() }, is_shown).await;
-            if !has_no_tag() {
-                return told;
-            }
-        }
-        std::future::pending().await
+        self.ask(location, GetOptions { head: true, ..GetOptions::default() }, is_shown).await
     }
 
-    /// Lets one request at a time ask the store for an object. The others wait, and find its result.
-    async fn turn(&self, location: &Path, lane: Lane) -> OwnedMutexGuard<()> {
-        const TURNS_MAX: usize = 1_000;
-        let turn = {
-            let (mut turns, key) = (locked(&self.turns), (location.clone(), lane));
-            if turns.len() >= TURNS_MAX {
-                turns.retain(|_, turn| turn.strong_count() > 0);
-            }
-            let known = turns.get(&key).and_then(std::sync::Weak::upgrade);
-            known.unwrap_or_else(|| {
-                let turn = Arc::default();
-                turns.insert(key, Arc::downgrade(&turn));
-                turn
-            })
-        };
-        turn.lock_owned().await
+    /// Returns true if the object had no tag when it was last seen. Each of its readers then needs an answer of its own.
+    fn has_no_tag(&self, location: &Path) -> bool {
+        let newest = self.known().get(location).and_then(|object| object.history.newest().cloned());
+        newest.is_some_and(|newest| newest.meta.e_tag.is_none())
     }
 
     /// Returns the request to the store. It asks for no bytes if they are here or on their way, for all bytes of an object that is
@@ -170,12 +164,15 @@ impl CachedStore {
             None => self.remembered(location),
             Some(Ok(answer)) => {
                 let (mut found, mut answer) = (Version::of(&answer), has_bytes.then_some(answer));
+                let is_untagged = found.meta.e_tag.is_none();
+                let own =
+                    is_untagged.then(|| Arc::new(Version::new(found.meta.clone(), found.stored.clone())));
                 if self.is_to_prefetch(&found.meta, is_shown) {
                     found = self.prefetched(&found.meta, answer.take()).await.unwrap_or(found);
                 }
                 let (mut known, now) = (self.known(), self.now());
                 known.wanted(location, now).history.record(found, true, asked, now);
-                Ok(Told { answer, ..Told::default() })
+                Ok(Told { answer, own, ..Told::default() })
             }
             Some(Err(Error::NotFound { source, .. })) if source.to_string().contains("NoSuchBucket") => {
                 self.forget(location);
@@ -222,32 +219,38 @@ impl CachedStore {
             && if is_shown { is_new || is_in_use } else { is_in_use && same.is_none() }
     }
 
-    /// Reads all of a version into the cache, for a limited time. Returns the version that was fetched, which
-    /// is a newer one if the object was just replaced.
+    /// Reads all of a version into the cache, and waits for that for a limited time. Returns the version that was
+    /// fetched, which is a newer one if the object was just replaced.
     async fn prefetched(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
-        let fetch = async {
-            let (copy, all) = (self.find_copy(meta).await, 0..meta.size);
-            let answer = answer.filter(|answer| answer.range == all);
-            if let Some(entry) = copy.entry().filter(|_| answer.is_none()) {
-                while entry.fetches.wait_for(&all).await == Waited::AWhile {}
-            }
-            if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
-                return None;
-            }
-            let answer = match answer {
-                Some(answer) => answer,
-                None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
-            };
-            let (version, range) = (Arc::new(Version::of(&answer)), answer.range.clone());
-            if range.end <= WHOLE_BYTES {
-                let copy = self.copy(&version).await;
-                let bytes =
-                    read(&self.cache, &self.source, (&version, copy), range, Some(answer), false).await;
-                bytes.try_for_each(async |_| Ok(())).await.ok()?;
-            }
-            Arc::into_inner(version)
+        let (store, meta) = (self.clone(), meta.clone());
+        // It goes on after that time, because the next reader would begin the same download again.
+        let fetch = tokio::spawn(async move { store.fetch_whole(&meta, answer).await });
+        tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?.ok()?
+    }
+
+    async fn fetch_whole(&self, meta: &ObjectMeta, answer: Option<GetResult>) -> Option<Version> {
+        let (copy, all) = (self.find_copy(meta).await, 0..meta.size);
+        let answer = answer.filter(|answer| answer.range == all);
+        if let Some(entry) = copy.entry().filter(|_| answer.is_none()) {
+            while entry.fetches.wait_for(&all).await == Waited::AWhile {}
+        }
+        if copy.is_whole() || matches!(copy, VersionCopy::Nowhere) {
+            return None;
+        }
+        let announced = copy.entry().map(|entry| entry.fetches.begin(all));
+        let answer = match answer {
+            Some(answer) => answer,
+            None => self.source.fetch(&meta.location, GetOptions::default()).await.ok()?,
         };
-        tokio::time::timeout(PREFETCH_TIME_MAX, fetch).await.ok()?
+        let (version, range) = (Arc::new(Version::of(&answer)), answer.range.clone());
+        if range.end <= WHOLE_BYTES {
+            let copy = self.copy(&version).await;
+            let bytes = read(&self.cache, &self.source, (&version, copy), range, Some(answer), false).await;
+            // The reading has announced its own fetch.
+            drop(announced);
+            bytes.try_for_each(async |_| Ok(())).await.ok()?;
+        }
+        Arc::into_inner(version)
     }
 
     /// Returns an object of a list as its readers see it. `asked` is the time of the list.
@@ -302,8 +305,8 @@ impl CachedStore {
 
     /// Forgets all versions of an object, also for the time after a restart.
     fn forget(&self, location: &Path) {
-        let forgotten = self.known().forget(location);
-        if forgotten.is_some_and(|object| object.noted.is_some()) {
+        let forgotten = self.known().refuse(location, self.now());
+        if forgotten.noted.is_some() {
             self.cache.note(&Noted::new(&self.name, location, State::Refused, self.cache.unix_s()));
         }
     }
@@ -337,11 +340,11 @@ impl CachedStore {
         let (mut known, now, now_s) = (self.known(), self.now(), self.cache.unix_s());
         for noted in self.cache.noted(&self.name) {
             let Some(location) = noted.location() else { continue };
+            let ago = Duration::from_secs(now_s.abs_diff(noted.read_unix));
             if noted.is_refusal() {
-                known.forget(&location);
+                known.refuse(&location, now.saturating_sub(ago));
                 continue;
             }
-            let ago = Duration::from_secs(now_s.abs_diff(noted.read_unix));
             let (confirmed, version) = (now.saturating_sub(ago), noted.version(location.clone()));
             let object = known.wanted(&location, confirmed);
             object.noted = Some((confirmed, state_of(version.as_ref())));

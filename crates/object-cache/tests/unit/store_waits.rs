@@ -115,3 +115,24 @@ async fn a_small_object_is_downloaded_once_whatever_begins_meanwhile() {
         assert_eq!(served.cache.counters().source_bytes, LEN as u64, "{second:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_fetch_is_repeated_once_for_all_who_wait() {
+    // How long the store takes for later requests, and when the other readers end. A slower store would be away.
+    for (later_s, ends_s) in [(0, 2), (5, 7)] {
+        let served = Served::new(Duration::ZERO);
+        served.put(7, 8 << 20).await;
+        served.store.head(&"a".into()).await.unwrap();
+        served.source.config_mut(|config| config.wait_get_per_call = Duration::from_secs(5));
+        let began = tokio::time::Instant::now();
+        let others = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            served.source.config_mut(|config| config.wait_get_per_call = Duration::from_secs(later_s));
+            let all = futures_util::future::join_all((0..9).map(|_| served.read(0..1 << 20))).await;
+            assert!(all.iter().all(|read| matches!(read, Ok(7))), "{all:?}");
+            began.elapsed().as_secs()
+        };
+        let (stalled, ended_s) = tokio::join!(served.read(0..1 << 20), others);
+        assert_eq!((stalled.unwrap(), ended_s, served.cache.counters().source_bytes), (7, ends_s, 2 << 20));
+    }
+}
