@@ -127,6 +127,21 @@ def test_a_program_takes_a_lease_with_its_files_renews_it_and_ends_it(served):
     until(lambda: not pathlib.Path(file["path"]).exists(), "what the lease held back goes")
 
 
+def test_commands_that_remove_and_commits_that_make_a_consumer_leave_a_line(served, place):
+    hold, start, _ = served
+    hold.run("log", "--log", place / "log", "init")
+    serving = start("--log", place / "log")
+    for name in ("fresh", "fresh", "last"):
+        Operator(serving).ask(f"/v1/log/consumers/{name}?position=0", method="PUT")
+    hold.run("lease", "new", "blocks", "10..20", "--name", "mine")
+    hold.run("lease", "break", "mine")
+    hold.run("chunk", "rm", "0xabcdabcdabcd", code=None)
+    hold.run("chunk", "rm", "--dataset", "blocks", "--blocks", "10..20")
+    until(lambda: "loghold chunk rm --dataset blocks --blocks 10..20: done" in serving.running.said(), "the removal is said")
+    lines = ["new consumer fresh", "new consumer last", "loghold lease break mine: done", "loghold chunk rm 0xabcdabcdabcd: failed"]
+    assert [serving.running.said().count(line) for line in lines] == [1] * 4 and "lease new" not in serving.running.said()
+
+
 def test_it_is_as_it_describes_itself_whatever_is_asked(served, place, dice):
     hold, start, _ = served
     hold.run("log", "--log", place / "log", "append", "--create", stdin="a\nb\n")

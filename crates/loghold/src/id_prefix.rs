@@ -1,6 +1,7 @@
 //! A chunk id in text: the whole id, or its first digits if only one chunk begins with them.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,12 @@ use crate::exit::{Exit, Failure, Outcome};
 /// The first hex digits of a chunk id, at least four, in lower case and without `0x`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IdPrefix(String);
+
+impl fmt::Display for IdPrefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "0x{}", self.0)
+    }
+}
 
 impl IdPrefix {
     pub(crate) fn parse(text: &str) -> Result<IdPrefix, String> {
@@ -32,10 +39,10 @@ impl IdPrefix {
         match (found.next(), found.next()) {
             (Some(&id), None) => Ok(id),
             (Some(first), Some(second)) => {
-                let failure = Failure::usage(format!("0x{} begins more than one chunk id", self.0));
+                let failure = Failure::usage(format!("{self} begins more than one chunk id"));
                 Err(failure.hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second))))
             }
-            _ => Err(Failure::new(Exit::NotFound, format!("there is no chunk 0x{} here", self.0))
+            _ => Err(Failure::new(Exit::NotFound, format!("there is no chunk {self} here"))
                 .hint("`loghold chunk ls` shows the chunks that are here")),
         }
     }

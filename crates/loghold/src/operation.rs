@@ -34,6 +34,11 @@ pub(crate) trait Operation: Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns its name for the output of `serve`, if it is asked to remove something.
+    fn removal(&self) -> Option<String> {
+        None
+    }
+
     fn run(&self, work: &Work, row: &mut Rows<'_, Self::Row>) -> Outcome<Self::Report>;
 }
 

@@ -35,6 +35,8 @@ pub enum Changed {
     Appended(Appended),
     /// Records were removed, by a trim or a truncate.
     Trimmed(Trimmed),
+    /// A consumer was made, by a join or by its first commit.
+    Joined,
     /// The change was made, and there is no more to say.
     Done,
     /// There was nothing to change.

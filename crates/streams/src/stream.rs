@@ -150,13 +150,14 @@ impl Stream {
             Change::Append(_) => return Err(Error::Interrupted),
             Change::Join(name, start) => {
                 let opened = log.opened()?;
-                if !opened.readings.join(&opened.reader, &name, start)? {
-                    return Ok(Changed::Nothing);
-                }
+                let is_new = opened.readings.join(&opened.reader, &name, start)?;
+                return Ok(if is_new { Changed::Joined } else { Changed::Nothing });
             }
             Change::Commit(name, record) => {
                 let opened = log.opened()?;
-                opened.readings.commit((&opened.reader, opened.generation), &name, record, &log.clock)?;
+                if opened.readings.commit((&opened.reader, opened.generation), &name, record, &log.clock)? {
+                    return Ok(Changed::Joined);
+                }
             }
             Change::Leave(name) => {
                 let opened = log.opened()?;

@@ -53,6 +53,11 @@ impl Operation for LeaseCommand {
     type Row = ();
     type Report = Vec<LeaseReport>;
 
+    fn removal(&self) -> Option<String> {
+        let LeaseCommand::Break(arguments) = self else { return None };
+        Some(format!("loghold lease break {}", arguments.names.join(" ").escape_debug()))
+    }
+
     fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<LeaseReport>> {
         match self {
             LeaseCommand::Ls => Ok(hold.leases().iter().map(LeaseReport::new).collect()),

@@ -155,8 +155,12 @@ impl Operations {
         let report = asked.operation.run(&work, &mut |row| {
             let gone = |_| Failure::new(Exit::PipeClosed, "");
             answer.say(&Said::Row(raw(&row)?)).map_err(gone)
-        })?;
-        raw(&report)
+        });
+        if let Some(removal) = asked.operation.removal() {
+            let outcome = if report.is_ok() { "done" } else { "failed" };
+            self.daemon.notes().tell(&format!("{removal}: {outcome}"));
+        }
+        raw(&report?)
     }
 }
 

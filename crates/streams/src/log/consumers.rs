@@ -47,13 +47,14 @@ impl Readings {
     }
 
     /// Sets the position of a consumer. `generation` says how many logs were in this one's place before.
+    /// Returns whether the consumer is new.
     pub(crate) fn commit(
         &self,
         (log, generation): (&Reader, u64),
         name: &str,
         record: RecordRef,
         clock: &Clock,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let known = self.of(name);
         let read = locked(&known);
         let mut consumer = log.consumer(name).inspect_err(|error| {
@@ -72,7 +73,9 @@ impl Readings {
             let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
             log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))?;
         }
-        Ok(consumer.reset(position)?)
+        let is_new = consumer.is_new();
+        consumer.reset(position)?;
+        Ok(is_new)
     }
 
     pub(crate) fn leave(&self, log: &Reader, name: &str) -> Result<(), Error> {

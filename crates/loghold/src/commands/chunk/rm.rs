@@ -33,6 +33,13 @@ impl Operation for RemoveArguments {
     type Row = ();
     type Report = Vec<ChunkReport>;
 
+    fn removal(&self) -> Option<String> {
+        let ids = self.ids.iter().map(|id| format!(" {id}"));
+        let dataset = self.dataset.iter().map(|dataset| format!(" --dataset {dataset}"));
+        let blocks = self.blocks.iter().map(|blocks| format!(" --blocks {}", show_block_range(blocks)));
+        Some(format!("loghold chunk rm{}", ids.chain(dataset).chain(blocks).collect::<String>()))
+    }
+
     fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
         let mut chosen = chosen(hold, notes, self)?;
         chosen.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));

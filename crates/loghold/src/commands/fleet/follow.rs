@@ -107,6 +107,11 @@ impl Operation for Assigning {
     /// How many chunks are wanted and not here.
     type Report = usize;
 
+    fn removal(&self) -> Option<String> {
+        let Assigning::All { descriptors, .. } = self else { return None };
+        Some(format!("an assignment of {} and no others", counted(descriptors.len(), "chunk")))
+    }
+
     fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<usize> {
         if let Assigning::All { descriptors, drain } = self {
             let chunks = descriptors.iter().map(|descriptor| {

@@ -180,12 +180,9 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let place = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
     // A new consumer keeps the log from being trimmed, which a request that only looks must not do.
     if let Some(name) = read.consumer.as_ref().filter(|_| call.method == Method::GET)
-        && stream.change(Change::Join(name.clone(), start)).await? == Changed::Done
+        && stream.change(Change::Join(name.clone(), start)).await? == Changed::Joined
     {
-        daemon.notes().say(&format!(
-            "{} has the new consumer {name}, and keeps its records for it",
-            stream.home().called()
-        ));
+        say_joined(&call, &stream, name);
     }
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
     let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
@@ -196,6 +193,12 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     });
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
     Ok(of_kind(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
+}
+
+fn say_joined(call: &Call, stream: &Stream, consumer: &str) {
+    let said =
+        format!("{} has the new consumer {consumer}, and keeps its records for it", stream.home().called());
+    call.api.daemon.notes().say(&said);
 }
 
 pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
@@ -250,7 +253,9 @@ pub(super) async fn commit(
         // A trim would remove what a sealer or a relay skips.
         may_administer
             .or_else(|refusal| if stream.is_own_consumer(&name) { Err(refusal) } else { Ok(()) })?;
-        stream.change_and_wait(Change::Commit(name.clone(), position.0))?;
+        if stream.change_and_wait(Change::Commit(name.clone(), position.0))? == Changed::Joined {
+            say_joined(&call, &stream, &name);
+        }
         Ok(Json(LogReport::of(&stream, stream.state_of(&name)?)))
     })
     .await

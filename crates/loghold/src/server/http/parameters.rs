@@ -108,7 +108,11 @@ fn rate(text: &str) -> Result<Option<u64>, String> {
 
 /// Parses one of the words that a command line takes for this type.
 fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
-    T::from_str(text, true)
+    T::from_str(text, true).map_err(|_| {
+        let values = T::value_variants().iter().filter_map(T::to_possible_value);
+        let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
+        format!("it is one of {}", names.join(", "))
+    })
 }
 
 fn start(text: &str) -> Result<Start, String> {
