@@ -240,7 +240,7 @@ impl<'a> Filling<'a> {
             Cell::Bytes(Cow::Borrowed(row.record.bytes)),
             reason.map_or(Cell::Null, |reason| Cell::Text(Cow::Borrowed(reason))),
         ];
-        self.columns.iter_mut().zip(&cells).for_each(|(column, cell)| column.push(cell));
+        self.columns.iter_mut().zip(cells).for_each(|(column, cell)| column.push(cell));
         self.count(row);
     }
 
@@ -254,9 +254,9 @@ impl<'a> Filling<'a> {
                 others.iter_mut().take(done).for_each(|cells| cells.truncate(self.rows));
                 return Err(reason);
             }
-            cells.push(&cell);
+            cells.push(cell);
         }
-        ids.iter_mut().zip(&row.ids()).for_each(|(column, cell)| column.push(cell));
+        ids.iter_mut().zip(row.ids()).for_each(|(column, cell)| column.push(cell));
         self.count(row);
         Ok(())
     }

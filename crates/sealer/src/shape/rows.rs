@@ -157,7 +157,7 @@ impl Rows {
         for (column, cell) in
             self.system.iter_mut().skip(2).zip([notes.rest.map(text), notes.exact.map(text), raw])
         {
-            if let Some(cell) = &cell {
+            if let Some(cell) = cell {
                 column.fill_up(self.len);
                 column.push(cell);
             }
@@ -166,19 +166,19 @@ impl Rows {
 
     /// Fills the system columns that a table only gets with the first record that needs them.
     fn add_optional_cells(&mut self, TypeNo(type_no): TypeNo, envelope: Option<&Envelope<'_>>) {
-        let put = |column: &mut Cells, cell: &Cell<'_>| {
+        let put = |column: &mut Cells, cell: Cell<'_>| {
             column.fill_up(self.len);
             column.push(cell);
         };
         let has_columns = if let Some(envelope) = envelope {
             for (column, cell) in self.sent.iter_mut().zip(sent::cells(envelope)) {
-                if let Some(cell) = &cell {
+                if let Some(cell) = cell {
                     put(column, cell);
                 }
             }
             &mut self.shape.has_envelopes
         } else if type_no != 0 {
-            put(&mut self.types, &Cell::Whole(type_no.into()));
+            put(&mut self.types, Cell::Whole(type_no.into()));
             &mut self.shape.has_types
         } else {
             return;
@@ -225,13 +225,13 @@ impl Fold<'_> {
     ) -> Notes<'a> {
         if is_void(&value) && (node.kind != Kind::Json || value == Json::Null) {
             if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
-                slot.put(at, &Cell::Whole(0));
+                slot.put(at, Cell::Whole(0));
             }
             return Notes { rest: None, exact: Some(value) };
         }
         let value = match (node.kind, value) {
             (Kind::Struct, Json::Map(entries)) => {
-                slot.put(at, &Cell::Whole(0));
+                slot.put(at, Cell::Whole(0));
                 return self.object((node, slot), at, Some(path), entries);
             }
             (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
@@ -252,8 +252,7 @@ impl Fold<'_> {
             node.count_misfit(&value, self.record);
             return Notes { rest: Some(value), exact: None };
         };
-        slot.put(at, &cell);
-        drop(cell);
+        slot.put(at, cell);
         node.tally.conversions += u64::from(!is_exact);
         Notes { rest: None, exact: (!is_exact).then_some(value) }
     }
@@ -286,7 +285,7 @@ impl Fold<'_> {
     ) -> Notes<'a> {
         let (mut notes, path, start) =
             (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
-        slot.put(at, &Cell::Whole(items.len() as i128));
+        slot.put(at, Cell::Whole(items.len() as i128));
         slot.items += items.len();
         for (number, item) in items.into_iter().enumerate() {
             let place = (!node.fields.is_empty()).then_some(0);
@@ -403,7 +402,7 @@ impl Slot {
     }
 
     #[inline]
-    fn put(&mut self, at: usize, cell: &Cell<'_>) {
+    fn put(&mut self, at: usize, cell: Cell<'_>) {
         self.cells.fill_up(at);
         self.cells.push(cell);
     }

@@ -22,19 +22,20 @@ pub(crate) struct Cells {
 }
 
 impl Cells {
-    #[inline]
-    pub(crate) fn push(&mut self, cell: &Cell<'_>) {
+    #[expect(clippy::inline_always, reason = "most callers know which kind of cell they have")]
+    #[inline(always)]
+    pub(crate) fn push(&mut self, cell: Cell<'_>) {
+        self.is_there.push(!matches!(cell, Cell::Null));
         let number = match cell {
             Cell::Null => 0,
-            Cell::Bool(is_true) => (*is_true).into(),
-            Cell::Whole(number) => *number,
+            Cell::Bool(is_true) => is_true.into(),
+            Cell::Whole(number) => number,
             Cell::F64(number) => number.to_bits().into(),
             Cell::Text(text) => self.add_bytes(text.as_bytes()),
-            Cell::Bytes(bytes) => self.add_bytes(bytes),
+            Cell::Bytes(bytes) => self.add_bytes(&bytes),
             Cell::List(list) => self.add_items(list),
         };
         self.numbers.push(number);
-        self.is_there.push(!matches!(cell, Cell::Null));
     }
 
     /// Adds the cell with the number `at`, after nulls for those before it. It is a whole number, or the bits of a float.
@@ -70,12 +71,12 @@ impl Cells {
         bytes.len() as i128
     }
 
-    fn add_items(&mut self, list: &[Cell<'_>]) -> i128 {
-        let items = self.items.get_or_insert_default();
+    fn add_items(&mut self, list: Vec<Cell<'_>>) -> i128 {
+        let (items, len) = (self.items.get_or_insert_default(), list.len());
         for item in list {
             items.push(item);
         }
-        list.len() as i128
+        len as i128
     }
 
     /// Adds nulls until there are so many cells.
@@ -187,8 +188,8 @@ mod tests {
     fn column(of: &DataType, kept: &[Cell<'_>], misfit: &Cell<'_>) -> ArrayData {
         let mut cells = Cells::default();
         for (before, cell) in kept.iter().enumerate() {
-            cells.push(cell);
-            cells.push(misfit);
+            cells.push(cell.clone());
+            cells.push(misfit.clone());
             cells.truncate(before + 1);
         }
         let column = cells.take(of).unwrap();

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::mem::ManuallyDrop;
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, TimeUnit};
@@ -226,12 +227,13 @@ impl Column {
 
     /// Returns its type. A program may have changed the public field, which counts then.
     pub(crate) fn of(&self) -> Cow<'_, Type> {
-        match self.of {
-            Type::Decimal(_) | Type::Date | Type::List(_) if self.kind == ColumnKind::Utf8 => {
-                Cow::Borrowed(&self.of)
-            }
-            _ => Cow::Owned(Type::Simple(self.kind)),
-        }
+        self.other_type().map_or(Cow::Owned(Type::Simple(self.kind)), Cow::Borrowed)
+    }
+
+    /// Returns its type, unless that is the simple one of `kind`.
+    #[inline]
+    fn other_type(&self) -> Option<&Type> {
+        Some(&self.of).filter(|of| !matches!(of, Type::Simple(_)) && self.kind == ColumnKind::Utf8)
     }
 
     pub(crate) fn is_required(&self, types: TypeSet) -> bool {
@@ -244,6 +246,7 @@ impl Column {
 
     /// Puts a record's value into an empty cell, or returns why it does not fit. For `key` see
     /// [`JsonPath::find_at`].
+    #[inline]
     pub(crate) fn fill<'a>(
         &self,
         cell: &mut Cell<'a>,
@@ -251,19 +254,25 @@ impl Column {
         key: Option<usize>,
         types: TypeSet,
     ) -> Result<(), String> {
-        let missing = || format!("{} is missing", self.from.as_str());
-        let Some(value) = self.from.find_at(document, key) else {
-            return if self.is_required(types) { Err(missing()) } else { Ok(()) };
-        };
+        let Some(value) = self.from.find_at(document, key) else { return self.expect_optional(types) };
         let spelling = Spelling { types, encoding: self.encoding, zone: self.zone };
-        match fill(cell, &self.of(), value, spelling) {
-            Ok(()) if matches!(cell, Cell::Null) && self.is_required(types) => Err(missing()),
+        // It is never dropped, which is right for a simple type, and saves a call for each value.
+        let simple = ManuallyDrop::new(Type::Simple(self.kind));
+        match fill(cell, self.other_type().unwrap_or(&simple), value, spelling) {
+            Ok(()) if matches!(cell, Cell::Null) => self.expect_optional(types),
             Ok(()) => Ok(()),
-            Err(advice) => {
-                let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), shown(value));
-                Err(if advice.is_empty() { reason } else { format!("{reason} ({advice})") })
-            }
+            Err(advice) => Err(self.misfit(value, advice)),
         }
+    }
+
+    fn expect_optional(&self, types: TypeSet) -> Result<(), String> {
+        if self.is_required(types) { Err(format!("{} is missing", self.from.as_str())) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn misfit(&self, value: &Json<'_>, advice: &str) -> String {
+        let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), shown(value));
+        if advice.is_empty() { reason } else { format!("{reason} ({advice})") }
     }
 }
 

@@ -36,14 +36,14 @@ impl<'a> Json<'a> {
     /// Like `parse`, but keeps only these keys of an object. The whole document has to be valid all the same.
     pub(crate) fn parse_keys(bytes: &'a [u8], keys: &'a Keys) -> Result<Json<'a>, serde_json::Error> {
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-        let document = std::str::from_utf8(bytes).ok().and_then(|text| scan(text, keys));
+        let document = simdutf8::basic::from_utf8(bytes).ok().and_then(|text| scan(text, keys));
         document.ok_or_else(|| reason(bytes))
     }
 
     /// Like `parse`, but accepts numbers of any size, and reads `NaN` and `Infinity` as null, as Python and
     /// JavaScript write them. Also returns whether there was such a word.
     pub(crate) fn parse_leniently(bytes: &'a [u8]) -> Option<(Json<'a>, bool)> {
-        let text = std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
+        let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
         let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: Some(false) };
         let (mut document, (first, at)) = (Json::Null, scan.next(0)?);
         let end = scan.value(first, at, Some(&mut document))?;
@@ -128,6 +128,8 @@ fn reason(bytes: &[u8]) -> serde_json::Error {
 const DEPTH_MAX: u8 = 128;
 /// A number of this length without an exponent always fits into an `f64`.
 const SHORT_NUMBER: usize = 300;
+/// An object has room for the names of this many other keys, because growing would copy all its values.
+const NAMES_USUAL: usize = 4;
 
 /// Parses a document in one pass, and keeps only these keys if it is an object. Values that nobody needs are
 /// checked, but not built. `None` if the text is not JSON.
@@ -217,7 +219,9 @@ impl<'a> Scan<'a> {
     /// Reads an object, and keeps only the values of these keys.
     fn fields(&mut self, at: usize, keys: &'a Keys, document: &mut Json<'a>) -> Option<usize> {
         let (wants_names, keys) = (matches!(keys, Keys::TheseAndNames(_)), keys.named());
-        let (mut values, mut next): (Vec<_>, _) = (keys.iter().map(|_| Json::Null).collect(), 0);
+        let (mut values, mut next) =
+            (Vec::with_capacity(keys.len() + usize::from(wants_names) * NAMES_USUAL), 0);
+        values.resize_with(keys.len(), || Json::Null);
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
             let place = place_of(keys, &key, &mut next);

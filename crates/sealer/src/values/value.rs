@@ -2,6 +2,7 @@
 //! times are cut, to the microseconds that every engine supports.
 
 use std::borrow::Cow;
+use std::mem;
 
 use arrow_schema::TimeUnit;
 use base64::Engine;
@@ -40,7 +41,34 @@ type Advice = &'static str;
 
 /// Converts a value to this type, and puts it into an empty cell. The cell is written in place, because
 /// returning and moving it would take as long as reading it.
+#[expect(
+    clippy::inline_always,
+    reason = "most values have the type of their column, and a call takes longer than they do"
+)]
+#[inline(always)]
 pub(crate) fn fill<'a>(
+    cell: &mut Cell<'a>,
+    of: &Type,
+    value: &'a Json<'_>,
+    spelling: Spelling,
+) -> Result<(), Advice> {
+    let same = match (of, value) {
+        (Type::Simple(ColumnKind::Utf8), Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
+        (Type::Simple(ColumnKind::I64), Json::Whole(number)) if i64::try_from(*number).is_ok() => {
+            Cell::Whole(*number)
+        }
+        (Type::Simple(ColumnKind::U64), Json::Whole(number)) if u64::try_from(*number).is_ok() => {
+            Cell::Whole(*number)
+        }
+        _ => return convert(cell, of, value, spelling),
+    };
+    // The cell is empty, and dropping it would be a call too.
+    mem::forget(mem::replace(cell, same));
+    Ok(())
+}
+
+/// Does the work of [`fill`] for any value.
+fn convert<'a>(
     cell: &mut Cell<'a>,
     of: &Type,
     value: &'a Json<'_>,

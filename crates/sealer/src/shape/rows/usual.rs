@@ -79,7 +79,7 @@ impl Usual {
         self.strangers.clear();
         self.objects = 0;
         let mut read = || {
-            let text = str::from_utf8(bytes).ok()?;
+            let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
             let (end, _) = self.object(text, start + 1, (root, slot), at)?;
             (next(text, end).is_none() && self.objects <= OBJECTS_MAX).then_some(())
@@ -182,7 +182,7 @@ impl Usual {
         };
         if let Some((void, end)) = void {
             if first == b'[' {
-                slot.put(at, &Cell::Whole(0));
+                slot.put(at, Cell::Whole(0));
             }
             self.exact.push_str(void);
             return Some((end, false));
@@ -190,7 +190,7 @@ impl Usual {
         self.exact.push('{');
         let opened = self.exact.len();
         let end = if first == b'{' {
-            slot.put(at, &Cell::Whole(0));
+            slot.put(at, Cell::Whole(0));
             self.object(text, start + 1, (node, slot), at).filter(|(_, has_value)| *has_value)?.0
         } else {
             self.list(text, start + 1, (node, slot), at)?
@@ -228,7 +228,7 @@ impl Usual {
             match next(text, end)? {
                 (b',', comma) => from = comma + 1,
                 (b']', bracket) => {
-                    slot.put(at, &Cell::Whole(number as i128 + 1));
+                    slot.put(at, Cell::Whole(number as i128 + 1));
                     slot.items += number + 1;
                     return Some(bracket + 1);
                 }
@@ -306,7 +306,7 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
         None => Json::single_at(text, start)?,
     };
     let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
-    slot.put(at, &cell);
+    slot.put(at, cell);
     Some(end)
 }
 
