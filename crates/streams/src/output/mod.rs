@@ -126,7 +126,13 @@ impl Output {
         let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
         newer.refresh(&log)?;
         let is_empty = |outlook: &Outlook| outlook.dataset.chunks().is_empty();
-        if is_same_sealer && !is_empty(&known) && newer.outlook(&log).as_ref().is_some_and(is_empty) {
+        // The tables may not have seen a first chunk that was sealed a moment ago.
+        let has_sealed = || {
+            !is_empty(&known)
+                || (tables.live.refresh(&log).is_ok()
+                    && tables.live.outlook(&log).is_some_and(|now| !is_empty(&now)))
+        };
+        if is_same_sealer && newer.outlook(&log).as_ref().is_some_and(is_empty) && has_sealed() {
             let what = format!("{} has none of the chunks that were sealed so far", store.url());
             return Err(sealer::Error::plan("store", what));
         }
