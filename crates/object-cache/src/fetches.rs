@@ -20,8 +20,9 @@ const AHEAD_BYTES_MAX: u64 = WHOLE_BYTES;
 /// How long a reader waits for another one that has begun to fetch the next bytes, and does not take them.
 const COMING_MAX: Duration = Duration::from_secs(1);
 
-/// A fetch for which the store has sent nothing for this long counts as stalled. Readers look for that in between.
+/// A fetch for which the store has sent nothing for this long counts as stalled.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// How often a waiting reader looks whether the fetch has stalled.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// How the wait for another reader's fetch has ended.
@@ -86,7 +87,7 @@ impl Fetches {
         bringing.next().is_some_and(|first| !first.is_stalled() || bringing.next().is_some())
     }
 
-    /// Returns a number that changes before a fetch stops to count for [`Fetches::bring`] because it has ended.
+    /// Returns how many fetches have ended. A fetch is counted here before [`Fetches::bring`] stops seeing it.
     pub(crate) fn ended(&self) -> u64 {
         self.ended.load(Ordering::SeqCst)
     }

@@ -368,12 +368,13 @@ impl History {
         }
     }
 
-    /// Makes all versions earlier ones.
+    /// Notes that the store has permitted a request that was sent at `asked`.
     fn permit(&mut self, asked: Duration) {
         self.permitted = self.permitted.max(Some(asked));
         self.refused.take_if(|refused| asked >= *refused);
     }
 
+    /// Makes all versions earlier ones.
     fn retire(&mut self) {
         self.earlier.splice(..0, self.next.take().map(|next| next.0).into_iter().chain(self.shown.take()));
         self.earlier.truncate(EARLIER_COUNT_MAX);

@@ -116,8 +116,8 @@ impl CachedStore {
         newest.is_some_and(|newest| newest.meta.e_tag.is_none())
     }
 
-    /// Returns the request to the store. It asks for no bytes if they are here or on their way, for all bytes of an object that is
-    /// known to be small, and else for whole blocks, because only those are kept.
+    /// Returns the request to the store. It asks for no bytes if they are here or on their way, for all bytes of an
+    /// object that is known to be small, and else for whole blocks, because only those are kept.
     async fn request(&self, location: &Path, options: &GetOptions) -> GetOptions {
         let known = self.known().get(location).and_then(|object| object.history.newest().cloned());
         let (mut range, mut head) = (options.range.as_ref(), options.head);
