@@ -163,6 +163,18 @@ def test_topics_are_made_described_and_deleted_and_the_rest_is_refused(daemon: D
     assert daemon.ask("/v1/streams")["streams"] == []
 
 
+def test_a_quiet_daemon_still_says_what_a_client_removes(idle: Daemon) -> None:
+    idle.serve("--quiet")
+    send("t", {"value": b"1"})
+    with member("g", "t") as reader:
+        take(reader, 1)
+    admin = AdminClient(BROKER)
+    admin.delete_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX)
+    admin.delete_topics(["t"])["t"].result(RUN_SECONDS_MAX)
+    until(lambda: "has removed the stream t with its table" in said(idle), "the removal is said")
+    assert 'has removed the group "g"' in said(idle)
+
+
 def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> None:
     key, certificate = idle.place / "key.pem", idle.place / "certificate.pem"
     words = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", "/CN=localhost"]

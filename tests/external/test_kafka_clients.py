@@ -121,6 +121,8 @@ def test_kafkajs_resets_a_group(daemon: Daemon) -> None:
     assert positions(daemon, "t")["kafka.g"] in (0, None)
     finish(start("kafkajs", "reset", "t", "g", "latest"))
     assert "kafka.g" not in positions(daemon, "t")
+    said = (daemon.place / "serve.log").read_text()
+    assert [said.count(line) for line in ('for the new group "g"', 'has removed the offset of the group "g" in the stream t')] == [1, 1]
 
 
 def kcat(*words: str, given: str = "") -> str:

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use host::locked;
 
-use crate::change::Change;
+use crate::change::{Change, Changed};
 use crate::error::Error;
 use crate::log::group_name::consumer_of;
 use crate::log::record_ref::RecordRef;
@@ -47,10 +47,11 @@ impl NamedStreams {
     }
 
     /// Makes a record the position of a group in a stream, durably. 0 stands for the place before the first record.
+    /// Returns whether it is the group's first position there.
     ///
     /// # Errors
     /// [`Error::TooLarge`] for one group too many; those of [`NamedStreams::get`], the disk and the log.
-    pub fn commit_group(&self, group: &str, stream: &str, position: u64) -> Result<(), Error> {
+    pub fn commit_group(&self, group: &str, stream: &str, position: u64) -> Result<bool, Error> {
         let named = self.get(stream)?;
         let mut idle = locked(&self.0.groups.idle);
         // The group is written down first, so that no consumer is left that could never expire.
@@ -67,7 +68,8 @@ impl NamedStreams {
         }
         self.keep_group(group);
         drop(idle);
-        named.stream().change_and_wait(Change::Commit(consumer_of(group), RecordRef::Id(position))).map(drop)
+        let commit = Change::Commit(consumer_of(group), RecordRef::Id(position));
+        Ok(named.stream().change_and_wait(commit)? == Changed::Joined)
     }
 
     /// Returns the position of a group in a stream, if it has one.
@@ -79,15 +81,16 @@ impl NamedStreams {
         Ok(status.map(|status| status.position.map_or(0, rtrans::TransId::get)))
     }
 
-    /// Removes the position of a group in one stream, if it has one.
+    /// Removes the position of a group in one stream. Returns whether it had one.
     ///
     /// # Errors
     /// Those of [`NamedStreams::get`] and of the log.
-    pub fn forget_position(&self, group: &str, stream: &str) -> Result<(), Error> {
-        if self.position_of_group(group, stream)?.is_some() {
+    pub fn forget_position(&self, group: &str, stream: &str) -> Result<bool, Error> {
+        let has_one = self.position_of_group(group, stream)?.is_some();
+        if has_one {
             self.get(stream)?.stream().change_and_wait(Change::Leave(consumer_of(group)))?;
         }
-        Ok(())
+        Ok(has_one)
     }
 
     /// Removes a group with its positions. Returns whether there was one.

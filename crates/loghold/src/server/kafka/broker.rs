@@ -75,6 +75,12 @@ impl Caller {
         refusal
     }
 
+    /// Leaves a line in the daemon's output for something that the caller has removed, even with `--quiet`.
+    pub(super) fn tell_removed(&self, what: &str) {
+        let line = format!("the Kafka client {:?} at {} has removed {what}", self.client, self.peer);
+        self.broker.daemon.notes().tell(&line);
+    }
+
     /// Fails with this code unless the caller's token has a scope.
     pub(super) fn expect(&self, scope: Scope, code: Code) -> Outcome<()> {
         if self.scopes.has(scope) {

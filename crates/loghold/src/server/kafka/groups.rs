@@ -134,9 +134,20 @@ pub(super) fn commit(caller: &Caller, member: &Member, offsets: &Topics<i64>) ->
     each(offsets, |topic, number, offset| {
         allowed.clone()?;
         let (named, streams) = (caller.partition(topic, number)?, &caller.broker.streams);
-        let commit = |position| streams.commit_group(&member.group, topic, position);
+        let group = &member.group;
+        let commit = |position| {
+            if streams.commit_group(group, topic, position)? {
+                let said = format!("the stream {topic} keeps its records for the new group {group:?}");
+                caller.broker.daemon.notes().say(&said);
+            }
+            Ok(())
+        };
         let done = match *offset {
-            NO_OFFSET => streams.forget_position(&member.group, topic),
+            NO_OFFSET => streams.forget_position(group, topic).map(|had_one| {
+                if had_one {
+                    caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
+                }
+            }),
             EARLIEST => named.stream().reader().and_then(|log| commit(log.first_id().get() - 1)),
             ..EARLIEST => {
                 return Err(caller.told(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))));
@@ -210,10 +221,7 @@ pub(super) fn delete(caller: &Caller, names: Vec<String>) -> Vec<(String, Outcom
         if !caller.broker.streams.remove_group(name).map_err(|error| of_storage(caller, error))? {
             return Err(Code::GroupIdNotFound.because("there is no such group"));
         }
-        caller.broker.daemon.notes().say(&format!(
-            "the Kafka client {:?} at {} has removed the group {name:?}",
-            caller.client, caller.peer
-        ));
+        caller.tell_removed(&format!("the group {name:?}"));
         Ok(())
     };
     names.into_iter().map(|name| (name.clone(), delete(&name))).collect()

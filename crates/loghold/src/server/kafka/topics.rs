@@ -114,11 +114,7 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
         let removed = async {
             caller.expect(Scope::Administer, Code::TopicAuthorizationFailed)?;
             caller.broker.streams.remove(&name).await.map_err(|error| caller.told(refusal(error)))?;
-            let said = format!(
-                "the Kafka client {:?} at {} has removed the stream {name} with its table",
-                caller.client, caller.peer
-            );
-            caller.broker.daemon.notes().say(&said);
+            caller.tell_removed(&format!("the stream {name} with its table"));
             Ok(())
         };
         let removed = removed.await;
