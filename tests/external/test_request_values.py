@@ -60,6 +60,12 @@ def test_every_switch_is_described_as_one_and_refuses_other_values(log: ServedLo
     assert switches == {"dry-run", "follow", "force", "last-hour", "overview", "seen-by-all", "verbose"}
 
 
+def test_a_wrong_choice_is_refused_with_the_right_ones(log: ServedLog) -> None:
+    detail = log.serve().ask("/v1/log/records?durability=wrong", 400, "POST")["detail"]
+    assert re.search("durability.*it is one of .*disk", detail), detail
+    assert log.ids() == ALL
+
+
 @pytest.mark.parametrize(
     ("method", "path"),
     [
