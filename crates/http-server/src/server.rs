@@ -28,7 +28,7 @@ use crate::idle::{IDLE_MAX, Idle};
 use crate::socket::Socket;
 use crate::stall::Impatient;
 use crate::times::Times;
-use crate::wakes::{at_each_wake, at_own_wakes};
+use crate::wakes::at_own_wakes;
 
 /// The most connections at the same time, if the process may have enough files. When there are so many, each
 /// ends after its present request, so that idle ones cannot keep others out.
@@ -248,8 +248,7 @@ where
         let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
     });
     // The timer is moved first, so the connection sees a deadline that the timer has passed.
-    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), at_each_wake(connection.as_mut())).await
-    {
+    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), connection.as_mut()).await {
         return ended.err().is_none_or(|error| error.is_parse());
     }
     connection.as_mut().graceful_shutdown();
