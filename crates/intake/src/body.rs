@@ -1,17 +1,39 @@
 //! Turns the body of a request into lines, each of which is a record.
 
+use std::borrow::Cow;
+
+use encoding_rs::UTF_8;
+
 use crate::error::{Error, size};
 use crate::format::{Declared, Format};
 use crate::packing::Packing;
+use crate::plain::are_lines;
 use crate::records::Records;
 
-/// Returns the records of a body, each on a line. A compressed body is recognised by its first bytes.
+/// Returns the records of a body, each on a line. A compressed body is recognised by its first bytes. A borrowed
+/// result is the whole body.
 ///
 /// # Errors
 /// Those of [`Records`], and [`Error::TooLarge`] if the unpacked body or its records have more than `bytes_max`.
-pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Vec<u8>, Error> {
+pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
     let unpacked = Packing::of(body).map(|packing| packing.unpack(body, bytes_max)).transpose()?;
-    let body = unpacked.as_deref().unwrap_or(body);
+    let body = unpacked.map_or(Cow::Borrowed(body), Cow::Owned);
+    if body.len() > bytes_max || !is_divided(&body, declared) {
+        return divide(&body, declared, bytes_max).map(Cow::Owned);
+    }
+    // The digest of an append with an idempotency key covers the last line feed too.
+    Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
+}
+
+/// Returns whether a body has a usual JSON record on each line already, so that nothing needs to be copied.
+fn is_divided(body: &[u8], declared: Declared) -> bool {
+    matches!(declared.format, Format::Json | Format::JsonOrLines | Format::Unknown)
+        && declared.charset.is_none_or(|charset| charset == UTF_8)
+        && body.starts_with(b"{\"")
+        && are_lines(body)
+}
+
+fn divide(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Vec<u8>, Error> {
     // `Records` would unpack it again, and without a limit.
     if Packing::of(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
@@ -42,4 +64,30 @@ fn write_all(records: &mut Records<'_>, bytes_expected: usize, bytes_max: usize)
         push_line(&mut lines, record);
     }
     Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use encoding_rs::WINDOWS_1252;
+
+    use super::*;
+
+    #[test]
+    fn a_body_that_is_divided_already_gives_what_dividing_it_would() {
+        let body = "{\"a\":[1, 2.5]}\n{ \"é\": {\"c\":\"d\\n\"}}\n".as_bytes();
+        let formats = [Format::Json, Format::JsonOrLines, Format::Unknown, Format::Csv, Format::Lines];
+        let mut kinds = formats.map(Declared::from).to_vec();
+        kinds.push(Declared { format: Format::Json, charset: Some(WINDOWS_1252) });
+        let mut bodies: Vec<Vec<u8>> = (0..=body.len()).map(|len| body[..len].to_vec()).collect();
+        for (at, byte) in (0..body.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+            bodies.extend([0, 1].map(|removed| [&body[..at], &[byte], &body[at + removed..]].concat()));
+        }
+        for (body, declared) in bodies.iter().flat_map(|body| kinds.iter().map(move |kind| (body, *kind))) {
+            for limit in [body.len(), body.len().saturating_sub(2)] {
+                let found = lines(body, declared, limit).map(Cow::into_owned);
+                assert_eq!(found, divide(body, declared, limit), "{} as {declared:?}", body.escape_ascii());
+            }
+        }
+        assert!(matches!(lines(body, Format::Json.into(), body.len()), Ok(Cow::Borrowed(_))));
+    }
 }

@@ -5,7 +5,7 @@
 //!
 //! ```
 //! let lines = intake::lines(b"[{\"a\": 1},\n {\"a\":\n 2.50}]", intake::Format::Json.into(), 1024)?;
-//! assert_eq!(lines, b"{\"a\": 1}\n{\"a\":2.50}\n");
+//! assert_eq!(&*lines, b"{\"a\": 1}\n{\"a\":2.50}\n");
 //! # Ok::<(), intake::Error>(())
 //! ```
 

@@ -1,12 +1,23 @@
 //! A faster check for the usual record: an object on one line that is in memory as a whole. Whatever it does not
 //! accept is left to the general reader, which also says what is wrong.
 
+/// Returns whether there is at least one line, and each is such a record in UTF-8. The last one needs no line feed.
+pub(crate) fn are_lines(bytes: &[u8]) -> bool {
+    let mut rest = bytes;
+    loop {
+        match object_len(rest).and_then(|len| rest.get(len..)) {
+            Some(b"" | b"\n") => return bytes.is_ascii() || str::from_utf8(bytes).is_ok(),
+            Some([b'\n', next @ ..]) => rest = next,
+            _ => return false,
+        }
+    }
+}
+
 /// Returns the length of the object with which these bytes begin, if it is sound, is nested less than 64 levels deep,
-/// and has no white space between its tokens but single blanks.
+/// and has no white space between its tokens but blanks before keys and values.
 pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     // One bit for each open bracket, which is set for an object, below a bit that marks the top.
     let (mut open, mut at) = (1_u64, 0);
-    let blank = |at: usize| at + usize::from(bytes.get(at) == Some(&b' '));
     let word = |at: usize, word: &[u8]| bytes.get(at..)?.starts_with(word).then_some(at + word.len());
     if *bytes.first()? != b'{' {
         return None;
@@ -14,11 +25,15 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     loop {
         at = match *bytes.get(at)? {
             b'"' => text_end(bytes, at)?,
+            b' ' => {
+                at += 1;
+                continue;
+            }
             b'{' if *bytes.get(at + 1)? == b'}' => at + 2,
             b'[' if *bytes.get(at + 1)? == b']' => at + 2,
             opener @ (b'{' | b'[') => {
                 open = open.checked_mul(2)? | u64::from(opener == b'{');
-                at = if opener == b'{' { blank(key_end(bytes, at + 1)?) } else { at + 1 };
+                at = if opener == b'{' { key_end(bytes, at + 1)? } else { at + 1 };
                 continue;
             }
             b't' => word(at, b"true")?,
@@ -29,8 +44,8 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
         loop {
             match (open & 1 == 1, bytes.get(at)) {
                 _ if open == 1 => return Some(at),
-                (true, Some(b',')) => break at = blank(key_end(bytes, blank(at + 1))?),
-                (false, Some(b',')) => break at = blank(at + 1),
+                (true, Some(b',')) => break at = key_end(bytes, at + 1)?,
+                (false, Some(b',')) => break at = at + 1,
                 (true, Some(b'}')) | (false, Some(b']')) => (open, at) = (open / 2, at + 1),
                 _ => return None,
             }
@@ -38,22 +53,25 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// Returns the index after the key that begins at `start`, and its colon.
+/// Returns the index after the key that comes next, and its colon.
 #[expect(clippy::inline_always, reason = "each call of it would take as long as most keys")]
 #[inline(always)]
-fn key_end(bytes: &[u8], start: usize) -> Option<usize> {
+fn key_end(bytes: &[u8], mut start: usize) -> Option<usize> {
+    while *bytes.get(start)? == b' ' {
+        start += 1;
+    }
     let end = text_end(bytes, start)?;
     (*bytes.get(start)? == b'"' && *bytes.get(end)? == b':').then_some(end + 1)
 }
 
-/// Returns the index after the text that begins at `start`. Examines eight bytes at a time, so a text at the very end
-/// is not accepted.
+/// Returns the index after the text that begins at `start`. Examines eight bytes at a time.
 #[inline(always)]
 fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     let mut at = start + 1;
     loop {
-        let word = u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?);
+        let rest = bytes.get(at..)?;
+        let word = rest.first_chunk().map_or_else(|| last_word(rest), |word| u64::from_le_bytes(*word));
         let below = |word: u64, byte: u8| word.wrapping_sub(ONES * u64::from(byte));
         let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
         // Only the first high bit is exact, because a subtraction borrows from the bytes after a match.
@@ -70,6 +88,12 @@ fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
             _ => return None,
         };
     }
+}
+
+/// Fills up the last bytes with zeros, at which the search for the end of a text stops.
+#[cold]
+fn last_word(rest: &[u8]) -> u64 {
+    rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
 #[inline]

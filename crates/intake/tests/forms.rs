@@ -27,7 +27,7 @@ impl Read for Pipe<'_> {
 
 fn read(format: Format, body: impl AsRef<[u8]>) -> Vec<String> {
     let lines = lines(body.as_ref(), format.into(), LIMIT).unwrap();
-    String::from_utf8(lines).unwrap().lines().map(str::to_owned).collect()
+    str::from_utf8(&lines).unwrap().lines().map(str::to_owned).collect()
 }
 
 fn refusal(format: Format, body: impl AsRef<[u8]>) -> String {
@@ -123,7 +123,7 @@ fn text_that_is_no_json_is_a_record_on_each_line() {
             assert_eq!(read(format, format!("{first}\r\n\n  b, c\n{{")), [first, "  b, c", "{"]);
         }
     }
-    assert_eq!(lines(b"a\xff\r\r\n", Format::Lines.into(), LIMIT).unwrap(), b"a\xff\r\r\n");
+    assert_eq!(&*lines(b"a\xff\r\r\n", Format::Lines.into(), LIMIT).unwrap(), b"a\xff\r\r\n");
 }
 
 #[test]

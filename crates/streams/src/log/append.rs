@@ -68,6 +68,12 @@ impl Append {
     /// # Errors
     /// [`Error::Invalid`] if the body ends within a record; [`Error::TooLarge`] beyond [`RECORDS_MAX`].
     pub fn count(&self) -> Result<usize, Error> {
+        if self.form == Form::Lines {
+            // Counting line feeds is much faster than finding each. One at the very end begins no further line.
+            let count =
+                self.body.split_last().map_or(0, |(_, rest)| 1 + memchr::memchr_iter(b'\n', rest).count());
+            return if count <= RECORDS_MAX { Ok(count) } else { Err(too_many()) };
+        }
         self.fold(0, |count, _| count + 1)
     }
 
@@ -92,7 +98,7 @@ impl Append {
                 cut(rest).ok_or_else(|| Error::Invalid("the body ends within a record".to_owned()))?;
             all = add(all, record);
         }
-        Err(Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most")))
+        Err(too_many())
     }
 
     /// Returns the digests of the idempotency key and of the content, as the log stores them.
@@ -105,6 +111,10 @@ impl Append {
             .finalize();
         Some(AppendKey { key: *key.first_chunk()?, digest: u32::from_le_bytes(*content.first_chunk()?) })
     }
+}
+
+fn too_many() -> Error {
+    Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most"))
 }
 
 /// Returns the first line, and the rest. The last line needs no line break.
@@ -126,7 +136,9 @@ mod tests {
 
     fn records(form: Form, body: &[u8]) -> Option<Vec<Vec<u8>>> {
         let append = Append { form, ..Append::of(body.to_vec()) };
-        append.fold(Vec::new(), |all, record| [all, vec![record.to_vec()]].concat()).ok()
+        let all = append.fold(Vec::new(), |all, record| [all, vec![record.to_vec()]].concat()).ok();
+        assert_eq!(append.count().ok(), all.as_ref().map(Vec::len));
+        all
     }
 
     #[test]

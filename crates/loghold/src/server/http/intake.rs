@@ -1,5 +1,7 @@
 //! Turns the body of an append into records: unpacks it and divides it, within the memory for bodies.
 
+use std::borrow::Cow;
+
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -34,7 +36,10 @@ pub(super) async fn records(
     };
     // JSON and lines do not grow, so the first try is the only one for them.
     let expected = if Packing::of(&body).is_some() { GROWTH * body.len() } else { body.len() };
-    let divide = move |body: &[u8], limit| intake::lines(body, declared, limit);
+    let divide = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {
+        Cow::Borrowed(_) => Ok(body.clone()),
+        Cow::Owned(lines) => Ok(lines.into()),
+    };
     match convert(api, &mut share, body, expected..bytes_max, divide).await {
         Ok(lines) => Ok((Form::Lines, lines, share)),
         Err(problem) if problem.code == "invalid" => Err(problem.hint(
@@ -56,7 +61,7 @@ pub(super) async fn unpacked(
     let (body, mut share) = api.bodies.read(headers, body, bytes_max).await?;
     let Some(packing) = packing else { return Ok((body, share)) };
     let sizes = GROWTH * body.len()..bytes_max;
-    let unpack = move |body: &[u8], limit| packing.unpack(body, limit);
+    let unpack = move |body: &Bytes, limit| packing.unpack(body, limit).map(Bytes::from);
     let plain = Box::pin(convert(api, &mut share, body, sizes, unpack)).await?;
     Ok((plain, share))
 }
@@ -70,7 +75,7 @@ async fn convert(
     share: &mut Share,
     body: Bytes,
     sizes: std::ops::Range<usize>,
-    work: impl Fn(&[u8], usize) -> Result<Vec<u8>, Error> + Copy + Send + 'static,
+    work: impl Fn(&Bytes, usize) -> Result<Bytes, Error> + Copy + Send + 'static,
 ) -> Result<Bytes, Problem> {
     let mut limit = sizes.start.max(1).min(sizes.end);
     loop {
@@ -87,7 +92,7 @@ async fn convert(
             Err(Error::TooLarge(_)) if limit < sizes.end => {
                 limit = limit.saturating_mul(GROWTH).min(sizes.end);
             }
-            result => return Ok(result?.into()),
+            result => return Ok(result?),
         }
     }
 }
