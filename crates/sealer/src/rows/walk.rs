@@ -138,7 +138,33 @@ impl Walk {
     }
 
     /// Finds the block of the next record, and checks its link.
+    #[inline]
     pub(crate) fn step(
+        &mut self,
+        plan: &Plan,
+        id: TransId,
+        type_no: u32,
+        document: &Document<'_>,
+    ) -> Result<Placed, Halt> {
+        // Most plans make each record a block, and link none.
+        if matches!((&plan.numbering, &plan.parent), (Numbering::OnePerBlock, None))
+            && !self.is_broken
+            && let Some(block) = self.own_block(plan, id).filter(|block| *block >= self.least)
+        {
+            self.least = block;
+            return Ok(Placed { block, misfit: None });
+        }
+        self.step_by_any_plan(plan, id, type_no, document)
+    }
+
+    /// Returns the block of a record if each record is one, unless its number would be too large.
+    #[inline]
+    fn own_block(&self, plan: &Plan, id: TransId) -> Option<u64> {
+        let block = plan.first_block.checked_add(id.get().wrapping_add(self.shift).saturating_sub(1));
+        block.filter(|block| *block <= BLOCK_MAX)
+    }
+
+    fn step_by_any_plan(
         &mut self,
         plan: &Plan,
         id: TransId,
@@ -200,9 +226,7 @@ impl Walk {
     ) -> Result<Placed, Halt> {
         let placed = match &plan.numbering {
             Numbering::OnePerBlock => {
-                let block = plan.first_block.checked_add(id.get().wrapping_add(self.shift).saturating_sub(1));
-                let block = block.filter(|block| *block <= BLOCK_MAX).ok_or(Halt::NumberTooLarge { id })?;
-                Placed { block, misfit: None }
+                Placed { block: self.own_block(plan, id).ok_or(Halt::NumberTooLarge { id })?, misfit: None }
             }
             Numbering::Fields(fields) => match named_block(fields, document) {
                 Ok(block) if block < self.least && plan.late == Late::Reject => {

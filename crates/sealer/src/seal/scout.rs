@@ -171,7 +171,7 @@ impl Scout {
             let mut seen = None;
             for record in batch.records() {
                 if is_each_final {
-                    self.walk.step_unlinked(plan, record.id, &Ok(Json::Null))?;
+                    self.walk.step(plan, record.id, record.type_no.0, &Ok(Json::Null))?;
                     self.read.add(record.bytes.len(), record.appended_at);
                     (self.whole, self.whole_last, self.next) = (self.read, Some(record.id), record.id.next());
                 } else {

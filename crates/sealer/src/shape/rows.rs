@@ -4,7 +4,7 @@ mod usual;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use arrow_array::{ArrayRef, RecordBatch, make_array};
 use arrow_schema::{ArrowError, DataType, Field};
@@ -19,6 +19,7 @@ use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::rows::usual::{Quoted, Usual};
 use crate::shape::schema::View;
 use crate::shape::sent;
+use crate::shape::time::LastDay;
 use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
 use crate::values::envelope::Envelope;
@@ -48,6 +49,8 @@ pub(crate) struct Rows {
     bytes: usize,
     objects: usize,
     usual: Usual,
+    /// When the last record was appended, and that time as a cell. All records of a batch have the same.
+    appended: (Option<SystemTime>, Option<i64>),
 }
 
 /// The cells of one column. Nulls are only added before the next cell that is none, so a key that a record lacks
@@ -63,6 +66,7 @@ struct Slot {
     /// Its own key, and the last object of a usual record that had it.
     key: Quoted,
     serial: u64,
+    day: LastDay,
 }
 
 /// What all columns share while a record is split.
@@ -92,8 +96,8 @@ struct Notes<'a> {
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
-        let (system, types, sent, usual) = Default::default();
-        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0, usual }
+        let (system, types, sent, usual, appended) = Default::default();
+        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0, usual, appended }
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -121,8 +125,11 @@ impl Rows {
             self.usual.exact().inspect(|text| exact.put_text(self.len, text));
         }
         ids.put_number(self.len, record.id.get().into());
-        let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        if let Some(micros) = since.and_then(|since| i64::try_from(since.as_micros()).ok()) {
+        if self.appended.0 != record.appended_at {
+            let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
+        }
+        if let Some(micros) = self.appended.1 {
             times.put_number(self.len, micros.into());
         }
         self.len += 1;
@@ -200,11 +207,9 @@ impl Rows {
             self.shape.has_types.then_some(&mut self.types),
             self.shape.has_envelopes.then_some(&mut self.sent),
         );
-        let system =
-            self.system.iter_mut().chain(types).chain(sent.into_iter().flatten()).map(std::mem::take);
-        for (field, mut cells) in self.shape.system_fields().iter().zip(system) {
-            cells.fill_up(self.len);
-            columns.push(make_array(cells.take(field.data_type())?));
+        let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
+        for (field, cells) in self.shape.system_fields().iter().zip(system) {
+            columns.push(make_array(cells.take_filled(field.data_type(), self.len)?));
         }
         let root = &self.shape.root;
         columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
@@ -426,13 +431,14 @@ impl Slot {
     }
 
     fn take(&mut self, node: &Node, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
-        self.cells.fill_up(len);
-        let (fields, len): (Vec<Field>, _) = match of {
+        let (fields, inner_len): (Vec<Field>, _) = match of {
             DataType::Struct(fields) => (fields.iter().map(|field| Field::clone(field)).collect(), len),
             DataType::List(items) => (vec![Field::clone(items)], std::mem::take(&mut self.items)),
-            _ => return self.cells.take(of).map(make_array),
+            _ => return self.cells.take_filled(of, len).map(make_array),
         };
-        let content = self.take_fields(node, &fields, len)?.iter().map(|column| column.to_data()).collect();
+        self.cells.fill_up(len);
+        let content =
+            self.take_fields(node, &fields, inner_len)?.iter().map(|column| column.to_data()).collect();
         self.cells.take_around(of, content).map(make_array)
     }
 }

@@ -42,6 +42,11 @@ pub(super) struct Time<'a> {
     pub(super) is_whole: bool,
 }
 
+/// The day of the last time in a column, which the next one usually shares: its text with the separator after it, and
+/// its first microsecond in the zone of the column's form.
+#[derive(Debug, Default)]
+pub(super) struct LastDay(Option<([u8; 11], i64)>);
+
 impl<'a> Time<'a> {
     pub(super) fn of(value: &'a Json<'_>) -> Option<Time<'a>> {
         if let Json::Text(text) = value {
@@ -80,6 +85,24 @@ impl<'a> Time<'a> {
     }
 }
 
+impl LastDay {
+    /// Reads a time that has exactly this form and is no finer than a microsecond, faster than [`Time::of`] does. All
+    /// calls must pass the same form.
+    #[inline]
+    pub(super) fn read(&mut self, text: &str, form: &Form<'_>) -> Option<i64> {
+        let Form::Text { digits, zone, .. } = form else { return None };
+        let (day, rest) = text.as_bytes().split_first_chunk()?;
+        let (clock, own_zone) = time_of_day(rest, *digits)?;
+        let midnight = match self.0 {
+            Some((known, midnight)) if known == *day && own_zone.iter().eq(zone.as_bytes()) => midnight,
+            _ => {
+                self.0.insert((*day, Time::of_text(text).filter(|time| time.form == *form)?.micros - clock)).1
+            }
+        };
+        Some(midnight + clock).filter(|micros| MICROS.contains(micros))
+    }
+}
+
 impl Form<'_> {
     pub(super) fn owned(&self) -> Form<'static> {
         match self {
@@ -109,6 +132,23 @@ impl Form<'_> {
             }
         }
     }
+}
+
+/// Reads a time of day with so many digits after the second. Returns its whole microseconds, and the bytes after it.
+#[inline]
+fn time_of_day(bytes: &[u8], digits: usize) -> Option<(i64, &[u8])> {
+    let number = |digits: &[u8]| {
+        digits
+            .iter()
+            .try_fold(0, |sum, byte| byte.is_ascii_digit().then(|| 10 * sum + i64::from(byte - b'0')))
+    };
+    let (&[h0, h1, b':', m0, m1, b':', s0, s1], rest) = bytes.split_first_chunk()? else { return None };
+    let (hour, minute, second) = (number(&[h0, h1])?, number(&[m0, m1])?, number(&[s0, s1])?);
+    let (fraction, rest) =
+        if digits == 0 { rest } else { rest.strip_prefix(b".")? }.split_at_checked(digits)?;
+    let nanos = 10_i64.pow(9_u32.checked_sub(digits.try_into().ok()?)?) * number(fraction)?;
+    (hour < 24 && minute < 60 && second < 60 && nanos % 1000 == 0)
+        .then(|| (((hour * 60 + minute) * 60 + second) * 1_000_000 + nanos / 1000, rest))
 }
 
 /// Returns by how many microseconds a zone is ahead of UTC.
@@ -141,4 +181,33 @@ fn numbers<const N: usize>(text: &str, lengths: [usize; N], separator: u8) -> Op
         }
     }
     Some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_after_another_one_is_read_as_it_would_be_alone() {
+        let firsts = [
+            "2024-02-29T20:50:50Z",
+            "1969-12-31 23:00:00.5",
+            "2024-05-01T14:00:00.123456000+0200",
+            "0001-01-01T01:00:00.123+01:00",
+            "9999-12-31T22:59:59.999999-01",
+        ];
+        for first in firsts {
+            let (Time { form, micros, .. }, mut day) = (Time::of_text(first).unwrap(), LastDay::default());
+            for (at, new) in (0..=first.len()).flat_map(|at| (' '..='z').map(move |new| (at, new))) {
+                let ((start, rest), after) = (first.split_at(at), first.get(at + 1..).unwrap_or_default());
+                for text in
+                    [format!("{start}{new}{rest}"), format!("{start}{new}{after}"), format!("{start}{after}")]
+                {
+                    assert_eq!(day.read(first, &form), Some(micros));
+                    let alone = Time::of_text(&text).filter(|time| time.is_whole && time.form == form);
+                    assert_eq!(day.read(&text, &form), alone.map(|time| time.micros), "{text} after {first}");
+                }
+            }
+        }
+    }
 }

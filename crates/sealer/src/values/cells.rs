@@ -3,7 +3,8 @@
 
 use std::mem;
 
-use arrow_buffer::{ArrowNativeType, Buffer, NullBuffer};
+use arrow_array::StringArray;
+use arrow_buffer::{ArrowNativeType, Buffer, NullBuffer, OffsetBuffer};
 use arrow_data::ArrayData;
 use arrow_schema::{ArrowError, DataType};
 
@@ -122,14 +123,30 @@ impl Cells {
         }
     }
 
+    /// Takes all cells out, as a column of this type and length. The cells that it lacks are null.
+    pub(crate) fn take_filled(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
+        if self.numbers.is_empty() {
+            return Ok(ArrayData::new_null(of, len));
+        }
+        self.fill_up(len);
+        self.take(of)
+    }
+
     /// Takes all cells out, as a column of this type.
     pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
-        let column = ArrayData::builder(of.clone()).len(self.numbers.len()).nulls(self.nulls());
+        let column = ArrayData::builder(of.clone()).len(self.numbers.len());
         let room = Vec::with_capacity(self.bytes.len());
         let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
         let column = match of {
             DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
-            DataType::Utf8 | DataType::Binary => column.buffers(vec![self.offsets::<i32>(), bytes]),
+            DataType::Utf8 => {
+                // This checks the text as a whole, where the builder would check each cell.
+                let offsets = OffsetBuffer::new(self.offsets::<i32>().into());
+                let texts = StringArray::try_new(offsets, bytes, self.nulls());
+                self.clear();
+                return texts.map(ArrayData::from);
+            }
+            DataType::Binary => column.buffers(vec![self.offsets::<i32>(), bytes]),
             DataType::LargeBinary => column.buffers(vec![self.offsets::<i64>(), bytes]),
             DataType::List(field) => {
                 let items = self.items.get_or_insert_default().take(field.data_type())?;
@@ -141,9 +158,14 @@ impl Cells {
             DataType::UInt64 | DataType::Float64 => column.add_buffer(self.values::<u64>()),
             _ => column.add_buffer(self.values::<i64>()),
         };
+        let column = column.nulls(self.nulls());
+        self.clear();
+        column.build()
+    }
+
+    fn clear(&mut self) {
         self.numbers.clear();
         self.is_there.clear();
-        column.build()
     }
 
     fn nulls(&self) -> Option<NullBuffer> {
@@ -179,7 +201,7 @@ mod tests {
     use std::sync::Arc;
 
     use arrow_array::builder::{ListBuilder, StringBuilder};
-    use arrow_array::{Array, Float64Array, StringArray};
+    use arrow_array::{Array, Float64Array};
     use arrow_schema::Field;
 
     use super::*;

@@ -275,7 +275,8 @@ fn plain_text(text: &str, start: usize) -> Option<&str> {
 }
 
 /// Puts a text, a number, true or false into its cell, and returns where it ends.
-#[inline]
+#[expect(clippy::inline_always, reason = "each call of it would take as long as most values")]
+#[inline(always)]
 fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
     match node.kind {
         Kind::Text if let Some(plain) = plain_text(text, start) => {
@@ -295,9 +296,23 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
                 return Some(end);
             }
         }
+        Kind::Time | Kind::LocalTime
+            if let Some(form) = &node.form
+                && let Some(plain) = plain_text(text, start)
+                && let Some(micros) = slot.day.read(plain, form) =>
+        {
+            slot.cells.put_number(at, micros.into());
+            return Some(start + plain.len() + 2);
+        }
         _ => {}
     }
-    // Any other value could end a twin, or give a column of times its form.
+    any_single(text, start, node, slot, at)
+}
+
+/// Does the same by the rule for any value.
+#[inline(never)]
+fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
+    // Such a value could end a twin, or give a column of times its form.
     if node.has_twin || (matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none()) {
         return None;
     }
@@ -312,7 +327,8 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
 
 /// Reads a number without an exponent and with few digits. Returns its end, its sign, its digits, and how many of
 /// them follow the point.
-#[inline]
+#[expect(clippy::inline_always, reason = "its result would go through the memory")]
+#[inline(always)]
 fn short_number(bytes: &[u8], start: usize) -> Option<(usize, bool, u64, usize)> {
     let is_negative = *bytes.get(start)? == b'-';
     let first = start + usize::from(is_negative);
