@@ -246,7 +246,7 @@ impl ChunkId {
 
     /// Returns the id as 64 lower-case hexadecimal digits.
     pub fn to_hex(self) -> String {
-        hex::encode(self.0)
+        blake3::Hash::from(self.0).to_hex().as_str().to_owned()
     }
 
     /// Returns the first 16 digits, which are part of object names.
@@ -265,7 +265,7 @@ pub(crate) fn digest_of_hex(text: &str) -> Option<[u8; 32]> {
 
 /// Returns the BLAKE3 of some bytes as digits.
 pub(crate) fn digest_of(bytes: &[u8]) -> String {
-    hex::encode(blake3::hash(bytes).as_bytes())
+    blake3::hash(bytes).to_hex().as_str().to_owned()
 }
 
 #[cfg(test)]

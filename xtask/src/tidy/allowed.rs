@@ -460,7 +460,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "counters that anybody may read",
     },
     Allowed {
-        file: "crates/sealer/src/seal/sealing.rs",
+        file: "crates/sealer/src/seal/encoding.rs",
         kinds: &[Spawns],
         reason: "the thread that encodes while tables are filled, ended with the chunk",
     },

@@ -5,6 +5,7 @@ use std::io;
 use arrow_array::RecordBatch;
 use arrow_schema::Schema;
 use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData, SortingColumn};
@@ -209,8 +210,11 @@ fn is_text(column: &ColumnChunkMetaData) -> bool {
 fn draft(rows: &RecordBatch, properties: WriterPropertiesBuilder) -> Result<ParquetMetaData, ParquetError> {
     let properties = properties
         .set_dictionary_page_size_limit(ROW_GROUP_BYTES)
-        .set_statistics_enabled(EnabledStatistics::None);
-    let mut writer = ArrowWriter::try_new(io::sink(), rows.schema(), Some(properties.build()))?;
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_offset_index_disabled(true);
+    let options =
+        ArrowWriterOptions::new().with_skip_arrow_metadata(true).with_properties(properties.build());
+    let mut writer = ArrowWriter::try_new_with_options(io::sink(), rows.schema(), options)?;
     writer.write(rows)?;
     writer.close()
 }

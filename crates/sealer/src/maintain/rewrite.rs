@@ -21,8 +21,9 @@ use crate::files::scratch::Scratch;
 use crate::files::shaped::{Shaped, generation};
 use crate::plan::{Plan, TRANSID};
 use crate::rows::tables::Filled;
+use crate::seal::encoding::{Encoding, Files};
 use crate::seal::publishing::{Draft, is_still_live};
-use crate::seal::sealing::{Encoding, Files, set_id_and_path, with_shape};
+use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::{RECORD, conform};
 
 /// Live chunks that follow each other, and whose rows fit into the same files.

@@ -2,6 +2,7 @@
 
 pub(crate) mod async_sealer;
 pub(crate) mod continuation;
+pub(crate) mod encoding;
 pub(crate) mod pinning;
 pub(crate) mod publishing;
 pub(crate) mod resume_point;

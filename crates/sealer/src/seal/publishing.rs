@@ -7,7 +7,8 @@ use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
 use crate::plan::Plan;
-use crate::seal::sealing::{Files, reserve_directory};
+use crate::seal::encoding::Files;
+use crate::seal::sealing::reserve_directory;
 
 /// How often another writer may publish first before this one gives up.
 pub(crate) const RACES_MAX: usize = 64;

@@ -2,24 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
-use std::{panic, thread};
 
 use bytes::Bytes;
-use chunk_store::{
-    ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Store, record_digest,
-};
+use chunk_store::{ChunkId, Created, Error, FileKind, Halt, Manifest, ManifestChain, Store, record_digest};
 use rtrans::{Place, Reader, RecordRef, TransId};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
-use crate::files::parquet_file::Encoder;
 use crate::files::shaped::{self, Shaped};
 use crate::plan::{Layout, Numbering, Plan};
 use crate::rows::tables::{Filled, Row, Tables};
 use crate::rows::trial::{Times, Trial};
 use crate::rows::untaken::{Taken, Untaken};
 use crate::rows::walk::{Walk, document, document_to_walk, keys, keys_to_walk};
+use crate::seal::encoding::{Files, encode_beside};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
 
@@ -28,9 +24,6 @@ const CLAIM_BYTES_MAX: u64 = 1024;
 
 /// The number of chunks in one directory of SQD's layout.
 const CHUNKS_PER_TOP: usize = 1000;
-
-/// How many batches may wait for the encoder: two, so that a short delay on one side does not stop the other.
-const BATCHES_AHEAD: usize = 2;
 
 /// A chunk whose files are made, but not written.
 #[derive(Clone, Debug)]
@@ -98,7 +91,7 @@ impl Base<'_> {
     }
 }
 
-/// Makes the chunk with all records up to `last`. One thread fills the tables, and another one encodes them.
+/// Makes the chunk with all records up to `last`.
 ///
 /// # Errors
 /// [`Error::Halted`] when the records do not fit the sealed chunks; [`Error::Log`] when a record cannot be
@@ -138,25 +131,10 @@ pub(crate) fn make_from(
         set_id_and_path(plan, &mut manifest, 0)?;
         return Ok(Made { manifest, last: place, files, trial, untaken: Untaken::default(), walk });
     }
-    let (sender, receiver) = sync_channel::<Filled>(BATCHES_AHEAD);
-    let encode = move || {
-        let mut encoding = Encoding::default();
-        for rows in receiver {
-            encoding.add(&rows, field_ids)?;
-        }
-        encoding.finish()
-    };
-    let (filled, encoded) = thread::scope(|scope| {
-        let thread = thread::Builder::new().name("sealer-encode".to_owned()).spawn_scoped(scope, encode);
-        let what = |error| format!("starting a thread: {error}");
-        let thread = thread.map_err(|error| Error::Store { what: what(error), is_transient: true })?;
-        // An encoder that has failed takes no more rows. Its error is returned below.
-        let hand_over = &mut |rows| drop(sender.send(rows));
-        let filled = fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over);
-        drop(sender);
-        Ok::<_, Error>((filled, thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))))
+    let ((mut manifest, trial, untaken), encoding) = encode_beside(field_ids, |hand_over| {
+        fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over)
     })?;
-    let ((mut manifest, trial, untaken), (files, entries)) = (filled?, encoded?);
+    let (files, entries) = encoding.finish()?;
     manifest.files = entries;
     assert_has_all_records(&manifest);
     let top_block = base.top.unwrap_or(manifest.first_block);
@@ -272,39 +250,6 @@ pub(crate) fn with_shape(
     ]);
     manifest.version = shaped::VERSION;
     vec![(name, shape), (shaped.file.clone(), bytes)]
-}
-
-/// The files of one chunk while they are encoded.
-#[derive(Default)]
-pub(crate) struct Encoding {
-    files: BTreeMap<String, (FileKind, Encoder)>,
-}
-
-/// The names and bytes of files, in the order in which they are written.
-pub(crate) type Files = Vec<(String, Bytes)>;
-
-impl Encoding {
-    /// Adds rows to their file, whose columns get their numbers from `field_ids`.
-    pub(crate) fn add(&mut self, rows: &Filled, field_ids: &FieldIds) -> Result<(), Error> {
-        let (_, encoder) = self.files.entry(rows.file.clone()).or_insert_with(|| {
-            let schema = field_ids.number(&rows.file, rows.batch.schema_ref());
-            (rows.kind, Encoder::new(&rows.file, schema))
-        });
-        encoder.add(&rows.batch)
-    }
-
-    /// Returns the files and their entries for a manifest. `blocks.parquet` is the last file, because in
-    /// SQD's layout it shows that the chunk is complete.
-    pub(crate) fn finish(self) -> Result<(Files, BTreeMap<String, FileEntry>), Error> {
-        let (mut files, mut entries) = (Vec::new(), BTreeMap::new());
-        for (name, (kind, encoder)) in self.files {
-            let (bytes, rows) = encoder.finish()?;
-            entries.insert(name.clone(), Front::default().entry(&bytes, kind, rows));
-            files.push((name, bytes));
-        }
-        files.sort_by_key(|(name, _)| (name == "blocks.parquet", name.clone()));
-        Ok((files, entries))
-    }
 }
 
 /// Checks that a file with every record has a row for each id of its chunk.
