@@ -12,6 +12,7 @@
 //! | [`Origin`], [`compare_log`] | whether a log is the one that was sealed into the store |
 //! | [`Role`], [`register`] | the parts that read that log |
 //! | [`inspect`], [`repair`], [`Salvage`] | what is wrong with the manifests of a store, and what is left of them |
+//! | [`spawn_store_work`] | how a task of tokio uses a store |
 //! | [`Error`] | what can go wrong |
 //!
 //! ```
@@ -23,6 +24,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod background;
 mod chain;
 mod checkpoint;
 mod disk_place;
@@ -45,6 +47,7 @@ mod same_log;
 mod store;
 mod summary;
 
+pub use background::spawn_store_work;
 pub use chain::ManifestChain;
 pub use epoch::Epoch;
 pub use error::{Error, Halt};

@@ -1,19 +1,18 @@
 //! A store in a bucket: S3 and compatible services, Google Cloud Storage, Azure Blob Storage.
 
+use std::fmt;
 use std::ops::Range;
-use std::panic::resume_unwind;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io, thread};
 
 use buckets::{Access, Away, Reason, Settings, Trust};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
-use tokio::runtime::{Handle, Runtime};
 use url::Url;
 
+use crate::background::Background;
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
 use crate::store::Reach;
@@ -34,38 +33,6 @@ pub(crate) struct RemotePlace {
     prefix: Path,
     /// Runs the requests, while the calling thread waits.
     runtime: Background,
-}
-
-/// The runtime for the requests of all stores in this process. It starts with the first of them, and never ends,
-/// so a place can be dropped anywhere.
-#[derive(Clone, Copy)]
-struct Background(&'static Runtime);
-
-impl Background {
-    fn shared() -> io::Result<Background> {
-        static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-        if let Some(runtime) = RUNTIME.get() {
-            return Ok(Background(runtime));
-        }
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let mut own = Some(builder.worker_threads(1).thread_name("sealer-store").enable_all().build()?);
-        let shared = RUNTIME.get_or_init(|| own.take().expect("it was just built"));
-        // Another thread was first. Waiting for the end of a runtime panics in a task.
-        if let Some(own) = own {
-            own.shutdown_background();
-        }
-        Ok(Background(shared))
-    }
-
-    /// Waits for the work. Tokio does not allow this within a task of the caller's runtime: there a helper
-    /// thread waits, and this thread waits for it.
-    fn block_on<T: Send>(self, work: impl Future<Output = T> + Send) -> T {
-        if Handle::try_current().is_err() {
-            return self.0.handle().block_on(work);
-        }
-        let waited = thread::scope(|scope| scope.spawn(|| self.0.handle().block_on(work)).join());
-        waited.unwrap_or_else(|panic| resume_unwind(panic))
-    }
 }
 
 impl fmt::Debug for RemotePlace {

@@ -262,7 +262,7 @@ impl<'a> Follower<'a> {
         let is_first = !self.has_answered;
         self.asked += 1;
         let is_in_doubt = self.asked.is_multiple_of(INTACT_EVERY);
-        let asked = tokio::task::spawn_blocking(move || {
+        let asked = chunk_store::spawn_store_work(move || {
             let mut chain = chain.map_or_else(|| ManifestChain::open(&store), Ok)?;
             if is_in_doubt && let Some(newer) = made_again(&mut chain) {
                 let all = newer.manifests().to_vec();
@@ -424,7 +424,7 @@ impl<'a> Follower<'a> {
             return Ok(());
         };
         let mut chain = self.chain.take();
-        let told = tokio::task::spawn_blocking(move || {
+        let told = chunk_store::spawn_store_work(move || {
             let told = chain.as_mut().map_or(Ok(()), |chain| hot_copy.let_go(chain, held));
             (hot_copy, chain, told)
         });

@@ -91,5 +91,5 @@ impl From<std::io::Error> for Error {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.unwrap_or(Err(Error::Interrupted))
+    chunk_store::spawn_store_work(work).await.unwrap_or(Err(Error::Interrupted))
 }

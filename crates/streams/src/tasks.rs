@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::change::Change;
@@ -47,7 +47,7 @@ pub(crate) async fn step<S: Clone + Send + 'static, T: Send + 'static>(
     work: fn(&S) -> T,
 ) -> Option<T> {
     let of = of.clone();
-    spawn_blocking(move || work(&of)).await.ok()
+    chunk_store::spawn_store_work(move || work(&of)).await.ok()
 }
 
 pub(crate) async fn tend_log(stream: Stream) {

@@ -96,7 +96,8 @@ fn is_lock(word: &str) -> bool {
 }
 
 fn is_spawn(word: &str, after: &str) -> bool {
-    let is_call = matches!(word, "spawn" | "spawn_blocking" | "spawn_local") && follows(after, "(");
+    let is_call = matches!(word, "spawn" | "spawn_blocking" | "spawn_local" | "spawn_store_work")
+        && follows(after, "(");
     is_call || (word == "thread" && (follows(after, "::Builder") || follows(after, "::scope")))
 }
 

@@ -12,7 +12,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
                  and no part of the product depends on it",
     },
     Allowed {
-        file: "crates/chunk-store/src/remote_place.rs",
+        file: "crates/chunk-store/src/background.rs",
         kinds: &[Locks, Spawns],
         reason: "the one runtime of all stores; a call within a task may not wait itself, and gets a thread",
     },

@@ -105,7 +105,7 @@ impl Namespace {
         .await
     }
 
-    fn describe(self: Arc<Self>, name: String, dataset: Dataset) -> Result<Option<IcebergTable>, Error> {
+    fn describe(&self, name: String, dataset: Dataset) -> Result<Option<IcebergTable>, Error> {
         if !dataset.all_tables().any(|table| table == name) {
             return Ok(None);
         }
@@ -119,35 +119,53 @@ impl Namespace {
         self.objects.keep_head(&self.location, &dataset);
         self.objects.keep_table(&self.location, &table)?;
         if !missing.is_empty() {
+            let store = self.store_of_footers();
             // Queries do not wait for the footers. After an error, the next query starts this again.
             tokio::spawn(async move {
                 let _reading = reading;
-                self.read_footers(&described, (name, dataset), &missing).await
+                described.read_footers(&store, (name, dataset), &missing).await
             });
         }
         Ok(Some(table))
     }
 
+    /// An output reads its directory itself, while the bucket's client changes threads for each read.
+    fn store_of_footers(&self) -> Store {
+        match &self.contents {
+            Contents::Live(output)
+                if let Ok((_, own, _)) = output.parts()
+                    && own.url().starts_with("file:") =>
+            {
+                own
+            }
+            _ => self.store.clone(),
+        }
+    }
+}
+
+impl Described {
     async fn read_footers(
         &self,
-        described: &Described,
+        store: &Store,
         of: (String, Dataset),
         missing: &[usize],
     ) -> Result<(), Error> {
         let (of, mut rest, mut len) = (Arc::new(of), missing, FOOTERS_FIRST);
+        // A directory answers at once, so more threads would only take the cores from the queries.
+        let threads = if store.url().starts_with("file:") { 1 } else { FOOTER_READERS };
         while !rest.is_empty() {
             let (part, after) = rest.split_at(len.min(rest.len()));
-            let readers = part.chunks(part.len().div_ceil(FOOTER_READERS)).map(|places| {
-                let (of, store, places) = (Arc::clone(&of), self.store.clone(), places.to_vec());
+            let readers = part.chunks(part.len().div_ceil(threads)).map(|places| {
+                let (of, store, places) = (Arc::clone(&of), store.clone(), places.to_vec());
                 blocking(move || Ok(of.1.footers(&of.0, &store, &places)?))
             });
             for read in try_join_all(readers).await? {
-                locked(&described.manifests).footers.add(read);
+                locked(&self.manifests).footers.add(read);
             }
             // The manifests are rebuilt after each part, so the parts grow.
             (rest, len) = (after, 2 * len);
         }
-        locked(&described.manifests).footers.finish(&of.1);
+        locked(&self.manifests).footers.finish(&of.1);
         Ok(())
     }
 }

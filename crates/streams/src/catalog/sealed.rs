@@ -87,7 +87,7 @@ impl Sealed {
     fn ask_aside(&self) {
         if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
             let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
-            tokio::task::spawn_blocking(move || look(&mut tables, &last, &clock).map(drop));
+            chunk_store::spawn_store_work(move || look(&mut tables, &last, &clock).map(drop));
         }
     }
 
@@ -108,7 +108,7 @@ impl Sealed {
             return;
         };
         let (store, is_directory, last) = (self.store.clone(), self.is_directory, Arc::clone(&self.last));
-        tokio::task::spawn_blocking(move || {
+        chunk_store::spawn_store_work(move || {
             // A store that does not answer has a condition of its own.
             if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
                 locked(&last).missing = missing;

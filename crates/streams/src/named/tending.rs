@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use host::locked;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::change::Change;
@@ -165,5 +164,5 @@ async fn step<T: Send + 'static>(
     work: impl FnOnce(&NamedStream) -> T + Send + 'static,
 ) -> Option<T> {
     let (_turn, named) = (turns.acquire().await, Arc::clone(named));
-    spawn_blocking(move || named.step(work)).await.ok().flatten()
+    chunk_store::spawn_store_work(move || named.step(work)).await.ok().flatten()
 }

@@ -46,5 +46,5 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let has_a_fault = |_| Err(Problem::new("error", "the program has a fault here: its log has more"));
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(has_a_fault)
+    chunk_store::spawn_store_work(work).await.unwrap_or_else(has_a_fault)
 }

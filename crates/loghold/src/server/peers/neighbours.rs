@@ -101,7 +101,7 @@ impl Neighbours {
                 // After an error the next turn tries again. Until then, reads go to the store.
                 let follow =
                     move || neighbours.holders.follow(&board, &plan, |url| neighbours.settings.store(url));
-                let _later = tokio::task::spawn_blocking(follow).await;
+                let _later = chunk_store::spawn_store_work(follow).await;
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
