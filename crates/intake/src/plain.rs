@@ -45,7 +45,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
             match (open & 1 == 1, bytes.get(at)) {
                 _ if open == 1 => return Some(at),
                 (true, Some(b',')) => break at = key_end(bytes, at + 1)?,
-                (false, Some(b',')) => break at = at + 1,
+                (false, Some(b',')) => break at += 1,
                 (true, Some(b'}')) | (false, Some(b']')) => (open, at) = (open / 2, at + 1),
                 _ => return None,
             }
