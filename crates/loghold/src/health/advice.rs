@@ -44,9 +44,10 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "sealing_halted",
             "Set late records aside with `late = \"reject\"` in the plan, or roll the log back.",
         ),
-        Concern::RecordsUnsealed => {
-            ("records_unsealed", "Run `loghold seal --follow`, or add `[[seal]]` to the settings.")
-        }
+        Concern::RecordsUnsealed => (
+            "records_unsealed",
+            "Run `loghold seal --follow`, or add `[[seal]]` to the settings. If a sealer runs, check that it reaches the store.",
+        ),
         Concern::RecordsRejected => (
             "records_rejected",
             "The table `_rejected` has them, each with its reason. Correct the plan or the producer.",

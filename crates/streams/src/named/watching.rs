@@ -82,7 +82,7 @@ async fn find_tables_without_stream(own: &NamedStreams) -> Result<(), Error> {
             let is_known = locked(&own.0.state).knows(&table);
             if !is_known && site.store_of(&site.namespace, &table).dataset()?.is_some() {
                 let why = format!(
-                    "the store has its table, and {} has no log of it{TAKE_OVER}",
+                    "the store has its table, and the directory {} has no log of it{TAKE_OVER}",
                     site.dir.display()
                 );
                 locked(&own.0.state).unreadable.insert(table, why);

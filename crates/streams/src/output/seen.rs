@@ -114,8 +114,14 @@ impl Seen {
         let is_told =
             |why: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *why);
         if let Some(why) = failure.filter(|why| !is_told(why) || self.refreshed_at.is_some()) {
+            // Snapshots go on with the known chunks for as long as they need no others.
+            let still_answers = matches!(self.failure, Some(Error::Damaged { .. }))
+                && !needs_store
+                && self.load_failure.is_none();
+            let when = if still_answers { " after a restart" } else { "" };
             conditions.push(
-                Concern::TableFailing.because(format!("the rows of {dataset} cannot be queried: {why}")),
+                Concern::TableFailing
+                    .because(format!("the rows of {dataset} cannot be queried{when}: {why}")),
             );
         }
         conditions.extend(file_check::condition(dataset, &self.missing));
@@ -185,4 +191,19 @@ impl Seen {
 
 fn reason(misfits: &Misfits) -> String {
     format!("record {} ({})", misfits.first, misfits.reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_still_answers_is_not_said_to_fail_now() {
+        let seen = Seen { failure: Some(Error::damaged("a manifest", "it is cut")), ..Seen::default() };
+        let said = |needs_store| {
+            seen.conditions("a", Sealing::Elsewhere, needs_store, Duration::ZERO).remove(0).what
+        };
+        assert!(said(false).starts_with("the rows of a cannot be queried after a restart: "));
+        assert!(said(true).starts_with("the rows of a cannot be queried: "));
+    }
 }
