@@ -15,6 +15,7 @@ use chunk_store::{Error, Store};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use host::{Clock, locked};
 use rtrans::Reader;
+use tokio::task::spawn_blocking;
 
 use crate::files::scratch::Scratch;
 use crate::iceberg::dataset::Dataset;
@@ -111,7 +112,7 @@ impl LiveStore {
             Ok((dataset, files.collect()))
         };
         let unread = |error: Error| object_store::Error::Generic { store: "log", source: Box::new(error) };
-        chunk_store::spawn_store_work(look).await?.map_err(unread)
+        spawn_blocking(look).await?.map_err(unread)
     }
 
     /// Lists the store. The snapshot is taken first, so that each of its chunks is among the listed objects.

@@ -3,7 +3,7 @@
 use std::panic::resume_unwind;
 
 use chunk_store::{Error, Manifest};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::seal::sealer::{Sealer, Step};
 
@@ -70,7 +70,7 @@ impl AsyncSealer {
     /// Runs one step, and waits for new records if there is nothing to seal.
     async fn step(&mut self) -> Result<Step, Error> {
         if let Some(mut sealer) = self.idle.take() {
-            self.work = Some(chunk_store::spawn_store_work(|| {
+            self.work = Some(spawn_blocking(|| {
                 let step = match sealer.step() {
                     Ok(Step::Waiting { records }) => sealer.wait().map(|()| Step::Waiting { records }),
                     step => step,
