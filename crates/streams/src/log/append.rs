@@ -159,5 +159,8 @@ mod tests {
         let count = |lines| Append { form: Form::Lines, ..Append::of(vec![b'\n'; lines]) }.count();
         assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
         assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
+        let count = |frames: usize| Append { form: Form::Frames, ..Append::of(vec![0; 4 * frames]) }.count();
+        assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
+        assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
     }
 }
