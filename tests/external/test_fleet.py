@@ -34,6 +34,19 @@ SIGNS = ("--every", "900ms", "--drain", "500ms")
 LOOKS = ("--every", "200ms", "--silent-after", "3s", "--lost-after", "5s")
 
 
+def follow_last_plan(hold: Hold, url: str, rows: list[dict[str, object]]) -> bool:
+    """Whether these workers follow a plan that a planner would leave as it is.
+
+    Counting copies is not enough: if the first plan knew only some workers, all copies are in place for a
+    moment before the next plan balances them.
+    """
+    run = hold.run("fleet", "place", "--fleet", url, "--dry-run", "-o", "json", code=None)
+    if run.code != 0:
+        return False
+    [planned] = run.json()
+    return not planned["is_new"] and all(row["plan"] == planned["plan"] for row in rows)
+
+
 class Fleet:
     """A store in a bucket or a directory, its chunks, and the processes that use it."""
 
@@ -64,10 +77,11 @@ class Fleet:
         return {row["name"]: row for row in self.run("status", "-o", "json", code=None).json()}
 
     def is_settled(self, workers):
-        """Whether these workers, and no others, have two copies of everything."""
+        """Whether these workers, and no others, have two copies of everything, and nothing more will move."""
         rows = self.status()
         there = {name for name, row in rows.items() if row["chunks"] > 0 and row["chunks_missing"] == 0}
-        return there == set(workers) and sum(row["chunks"] for row in rows.values()) == 2 * BLOCKS // 10
+        is_whole = there == set(workers) and sum(row["chunks"] for row in rows.values()) == 2 * BLOCKS // 10
+        return is_whole and follow_last_plan(self.plain, self.url, [rows[name] for name in there])
 
     def blocks_of(self, name):
         """Returns the first blocks of the chunks on a worker's disk."""

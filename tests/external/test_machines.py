@@ -20,7 +20,7 @@ import servers
 from engines import DuckDb, client, of_duckdb
 from hold import Hold, environment, number_of, until
 from machines import some_machines
-from test_fleet import PLAN
+from test_fleet import PLAN, follow_last_plan
 from test_packaging import alerts
 from test_serve import Serving
 
@@ -118,11 +118,12 @@ class Fleet:
         return {row["name"]: row for row in self.plain.run("fleet", "status", "--fleet", self.url, "-o", "json", code=None).json()}
 
     def is_settled(self, without=()):
-        """Whether all other workers have all copies."""
+        """Whether all other workers have all copies, and nothing more will move."""
         rows = self.seen = self.status()
         there = {name for name, row in rows.items() if row["state"] == "here" and row["chunks_missing"] == 0}
         chunks = sum(row["chunks"] for name, row in rows.items() if name not in without)
-        return there == set(self.workers) - set(without) and chunks == COPIES * BLOCKS // PER_CHUNK
+        is_whole = there == set(self.workers) - set(without) and chunks == COPIES * BLOCKS // PER_CHUNK
+        return is_whole and follow_last_plan(self.plain, self.url, [rows[name] for name in there])
 
     def says(self, *names):
         """Returns the exit code and notes of `fleet status`, and the states of these workers."""
