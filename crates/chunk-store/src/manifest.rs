@@ -138,7 +138,9 @@ impl Manifest {
     /// Returns the manifest as stored: JSON without blanks, with sorted keys and a final line feed.
     #[expect(clippy::missing_panics_doc, reason = "a struct of numbers, texts and lists becomes JSON")]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = serde_json::to_vec(self).expect("numbers, texts and lists become JSON");
+        // Most manifests fit. A buffer that grows leaves holes between the manifests that a chain keeps.
+        let mut bytes = Vec::with_capacity(1024);
+        serde_json::to_writer(&mut bytes, self).expect("numbers, texts and lists become JSON");
         bytes.push(b'\n');
         bytes
     }
@@ -195,14 +197,11 @@ impl Manifest {
             (are_gaps, "its gaps do not lie between its blocks"),
             ((1..=FILES_MAX).contains(&self.files.len()), "it has no files, or too many"),
             (self.files.keys().all(|name| is_plain(name) && !name.contains('/')), "a file has no plain name"),
-            (self.files.values().all(|file| digest_of_hex(&file.sha256).is_some()), "a SHA-256 is none"),
+            (self.files.values().all(|file| is_digest(&file.sha256)), "a SHA-256 is none"),
             (self.path.split('/').all(is_plain), "its path is not plain"),
-            (self.replaces.iter().all(|id| digest_of_hex(id).is_some()), "an id that it replaces is none"),
-            (digest_of_hex(&self.last_record).is_some(), "the digest of its last record is none"),
-            (
-                self.previous.as_ref().is_none_or(|digest| digest_of_hex(digest).is_some()),
-                "the digest before is none",
-            ),
+            (self.replaces.iter().all(|id| is_digest(id)), "an id that it replaces is none"),
+            (is_digest(&self.last_record), "the digest of its last record is none"),
+            (self.previous.as_deref().is_none_or(is_digest), "the digest before is none"),
             (self.previous.is_none() == (self.sequence == 1), "only the first has none before it"),
         ];
         if let Some((_, flaw)) = checks.into_iter().find(|(is_right, _)| !is_right) {
@@ -255,12 +254,18 @@ impl ChunkId {
     }
 }
 
-/// Parses a digest as manifests write it. `None` if it is not 64 lower-case hexadecimal digits: each value
-/// has one spelling.
-pub(crate) fn digest_of_hex(text: &str) -> Option<[u8; 32]> {
+/// Returns true for 64 lower-case hexadecimal digits: each value has one spelling.
+fn is_digest(text: &str) -> bool {
+    // Digits and letters come at random, so a branch for each would mostly be predicted wrongly.
+    let is_digit = |byte: u8| byte.is_ascii_digit() | (b'a'..=b'f').contains(&byte);
+    text.len() == 64 && text.bytes().fold(true, |are_digits, byte| are_digits & is_digit(byte))
+}
+
+/// Parses a digest as manifests write it.
+fn digest_of_hex(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];
     hex::decode_to_slice(text, &mut bytes).ok()?;
-    (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
+    is_digest(text).then_some(bytes)
 }
 
 /// Returns the BLAKE3 of some bytes as digits.
@@ -389,7 +394,10 @@ pub(crate) mod tests {
         let digest: [u8; 32] = std::array::from_fn(|index| u8::try_from(index * 8).unwrap());
         assert_eq!(digest_of_hex(&hex::encode(digest)), Some(digest));
         for text in ["", &"A".repeat(64), &"0".repeat(63), &"0".repeat(66), &"é".repeat(32)] {
-            assert_eq!(digest_of_hex(text), None, "{text}");
+            assert_eq!((digest_of_hex(text), is_digest(text)), (None, false), "{text}");
+        }
+        for last in '\0'..='\x7f' {
+            assert_eq!(is_digest(&format!("{last:0>64}")), "0123456789abcdef".contains(last), "{last:?}");
         }
     }
 }
