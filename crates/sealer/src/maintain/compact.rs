@@ -60,8 +60,13 @@ pub fn compact_each(
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     Origin::of(&mut chain)?.expect_whole()?;
-    for run in runs(&chain.live(), compaction) {
-        for run in Run::split(&chain, run)? {
+    for Group { blocks, numbers } in groups(&chain.live(), compaction) {
+        // With a new epoch, the chain forgets the chunks that are no longer live.
+        let Some(chunks) = numbers.into_iter().map(|number| chain.numbered(number).cloned()).collect() else {
+            report(Compacted::Overtaken(blocks));
+            continue;
+        };
+        for run in Run::split(&chain, chunks)? {
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
                 let summary = Appended::default().of_merge(&chain, &run.chunks)?;
@@ -75,23 +80,32 @@ pub fn compact_each(
     Ok(())
 }
 
+/// Chunks that are to become one. It has the numbers of their manifests, because copies would double the memory.
+struct Group {
+    blocks: RangeInclusive<u64>,
+    numbers: Vec<u64>,
+}
+
 /// Groups the chunks to merge: they keep their records in the same way, and are small enough together.
-fn runs(live: &[&Manifest], compaction: Compaction) -> Vec<Vec<Manifest>> {
-    let mut runs: Vec<Vec<Manifest>> = Vec::new();
+fn groups(live: &[&Manifest], compaction: Compaction) -> Vec<Group> {
+    let mut runs: Vec<Vec<&Manifest>> = Vec::new();
     let mut bytes = 0_u64;
     for chunk in live {
-        let fits = |run: &&mut Vec<Manifest>| {
+        let fits = |run: &&mut Vec<&Manifest>| {
             run.last().is_some_and(|before| are_alike(before, chunk))
                 && bytes.saturating_add(chunk.bytes()) <= compaction.bytes_max
         };
         if let Some(run) = runs.last_mut().filter(fits) {
-            run.push(Manifest::clone(chunk));
+            run.push(chunk);
         } else {
-            runs.push(vec![Manifest::clone(chunk)]);
+            runs.push(vec![chunk]);
             bytes = 0;
         }
         bytes = bytes.saturating_add(chunk.bytes());
     }
-    runs.retain(|run| run.len() >= compaction.chunks_min.max(2));
-    runs
+    let group = |run: &Vec<&Manifest>| {
+        let blocks = run.first()?.first_block..=run.last()?.last_block;
+        Some(Group { blocks, numbers: run.iter().map(|chunk| chunk.sequence).collect() })
+    };
+    runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(group).collect()
 }

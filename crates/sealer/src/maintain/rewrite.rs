@@ -32,6 +32,8 @@ pub(crate) struct Run {
     pub(crate) chunks: Vec<Manifest>,
     /// Empty for a table that shapes itself.
     columns: Columns,
+    /// Read after the chunks were published, so it has every column that they have numbered.
+    field_ids: FieldIds,
 }
 
 /// The columns of each file.
@@ -77,7 +79,7 @@ impl Run {
     pub(crate) fn split(chain: &ManifestChain, chunks: Vec<Manifest>) -> Result<Vec<Run>, Error> {
         // Within a generation, a field id keeps its type.
         if chunks.first().and_then(generation).is_some() {
-            return Ok(vec![Run { chunks, columns: Columns::new() }]);
+            return Ok(vec![Run { chunks, columns: Columns::new(), field_ids: FieldIds::default() }]);
         }
         let (field_ids, mut runs) = (FieldIds::of(chain)?, Vec::<Run>::new());
         for chunk in chunks {
@@ -96,7 +98,7 @@ impl Run {
                     run.chunks.push(chunk);
                     run.columns = all;
                 }
-                None => runs.push(Run { chunks: vec![chunk], columns: own }),
+                None => runs.push(Run { chunks: vec![chunk], columns: own, field_ids: field_ids.clone() }),
             }
         }
         Ok(runs)
@@ -184,7 +186,7 @@ impl Run {
         manifest: &mut Manifest,
     ) -> Result<Files, Error> {
         let mut encoding = Encoding::default();
-        let mut field_ids = FieldIds::of(chain)?;
+        let mut field_ids = self.field_ids.clone();
         field_ids.add_columns(chain, |_| self.columns.clone().into_iter().collect())?;
         for chunk in &self.chunks {
             for (name, entry) in &chunk.files {
@@ -192,7 +194,9 @@ impl Run {
                 let mut add =
                     |batch| encoding.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
                 // A file without rows still has its columns.
-                add(RecordBatch::new_empty(SchemaRef::clone(schema)))?;
+                if entry.rows == 0 {
+                    add(RecordBatch::new_empty(SchemaRef::clone(schema)))?;
+                }
                 for batch in parquet_file::reader(name, chain.store().read_file(chunk, name)?)? {
                     let batch = batch.and_then(|batch| sieve.sift(widened(&batch, schema)?, TRANSID));
                     add(batch.map_err(|error| unread(name, error))?)?;
@@ -239,6 +243,9 @@ fn joined(one: &Columns, other: &Columns) -> Option<Columns> {
     let mut all = one.clone();
     for (name, schema) in other {
         let known = all.entry(name.clone()).or_insert_with(|| SchemaRef::clone(schema));
+        if known == schema {
+            continue;
+        }
         let both = [Schema::clone(known), Schema::clone(schema)];
         let merged = Schema::try_merge(both.clone()).ok()?;
         let is_in_both = |field: &Field| both.iter().all(|one| one.field_with_name(field.name()).is_ok());

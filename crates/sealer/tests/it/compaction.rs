@@ -2,9 +2,9 @@
 //! stay readable.
 
 use rtrans::TypeNo;
-use sealer::{Compaction, ManifestChain, compact};
+use sealer::{Compacted, Compaction, ManifestChain, compact, compact_each};
 
-use crate::world::{World, Wrong, plan, records};
+use crate::world::{World, Wrong, plan, plan_with, records};
 
 const ALL: Compaction = Compaction { bytes_max: 1 << 30, chunks_min: 2 };
 
@@ -58,4 +58,40 @@ fn a_compaction_that_fails_at_any_call_changes_nothing_that_is_read() {
             }
         }
     }
+}
+
+#[test]
+fn chunks_that_expire_during_a_compaction_are_skipped_and_later_ones_are_merged() {
+    let (world, plan) = (World::new(1), plan("[cut]\nrecords = 2"));
+    drop(filled(&world, &plan, 8));
+    let store = world.memory.store();
+    let mut chain = ManifestChain::of(&store);
+    let chunks = chain.next_after(0).unwrap();
+    let pairs = Compaction { bytes_max: chunks[0].bytes() * 5 / 2, chunks_min: 2 };
+    let mut reports = Vec::new();
+    let mut report = |compacted| {
+        if reports.is_empty() {
+            chain.refresh().unwrap();
+            let drops = chunks[2..5].iter().map(|chunk| chunk.chunk.clone()).collect();
+            assert!(chain.begin_epoch(drops, &host::Clock::system()).unwrap());
+        }
+        reports.push(match compacted {
+            Compacted::Merged(chunk) => Ok(chunk.first_block..=chunk.last_block),
+            skipped => Err(skipped),
+        });
+    };
+    compact_each(&plan, &store, pairs, &mut report).unwrap();
+    let skipped = |blocks| Err(Compacted::Overtaken(blocks));
+    assert_eq!(reports, [Ok(0..=3), skipped(4..=7), skipped(8..=11), Ok(12..=15)]);
+}
+
+#[test]
+fn a_table_without_rows_keeps_its_file_in_the_merged_chunk() {
+    let table = |name, number| format!("[[table]]\nfile = '{name}'\ntype = {number}\ncolumns = 'raw'\n");
+    let tables = table("full.parquet", 1) + &table("empty.parquet", 2);
+    let (world, plan) = (World::new(1), plan_with("[cut]\nrecords = 2", &tables));
+    drop(filled(&world, &plan, 3));
+    let written = compact(&plan, &world.memory.store(), ALL).unwrap();
+    let rows = |name: &str| written[0].files.get(name).map(|file| file.rows);
+    assert_eq!((rows("full.parquet"), rows("empty.parquet")), (Some(6), Some(0)));
 }
