@@ -91,12 +91,9 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::next_after`]. Manifests that were read before the error stay in the chain.
     pub fn refresh(&mut self) -> Result<(), Error> {
-        if self.ledger.length == 0 {
-            self.begin()?;
-        }
         // The next manifest's name is known, and requesting it costs a tenth of a listing. Only a listing
         // finds gaps.
-        self.read_on()?;
+        if self.ledger.length == 0 { self.begin() } else { self.read_on() }?;
         self.refreshes += 1;
         let is_known = self.refreshes > 1 && self.last().is_some();
         if is_known && self.refreshes < LISTED_EVERY + self.manifests().len() / 16 {
@@ -254,12 +251,31 @@ impl ManifestChain {
         }
     }
 
-    /// Begins with the newest epoch, or else with the checkpoints.
+    /// Begins with the newest epoch, or else with the checkpoints, and reads on.
     fn begin(&mut self) -> Result<(), Error> {
-        match Epoch::hint(&self.store)? {
-            Some(recent) if self.load_after(recent - 1)? => Ok(()),
-            _ => self.read_checkpoints(),
+        if let Some(recent) = Epoch::hint(&self.store)?
+            && self.load_after(recent - 1)?
+        {
+            return self.read_on();
         }
+        self.read_checkpoints()?;
+        let copies = self.ledger.length;
+        match self.read_on() {
+            // A damaged copy may look like a manifest. Then it is the next one that does not fit.
+            Err(Error::Damaged { .. }) if self.ledger.length == copies && !self.is_intact()? => {
+                self.forget_last_copy()?;
+                self.read_on()
+            }
+            read => read,
+        }
+    }
+
+    /// Takes back the last manifest of a chain that has read only checkpoints. A writer then writes its checkpoints again.
+    fn forget_last_copy(&mut self) -> Result<(), Error> {
+        let mut copies = std::mem::take(&mut self.ledger).manifests;
+        copies.pop();
+        self.covered = self.covered.min(copies.len() as u64 / RUN * RUN);
+        copies.into_iter().try_for_each(|copy| self.take(&copy.encode()))
     }
 
     /// Begins anew with the newest epoch, if that is not the one that the chain began with. Returns whether it did.

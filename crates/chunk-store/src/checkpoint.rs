@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::manifest::{Manifest, manifest_name};
+use crate::manifest::{Manifest, digest_of, manifest_name};
 use crate::store::Store;
 
 /// How many manifests a checkpoint can have. Where a longer one exists, a shorter one begins with the same
@@ -114,11 +114,15 @@ impl Store {
     /// are read one by one.
     fn read_run(&self, run: Run, wanted: &[u64]) -> Result<Option<Vec<Manifest>>, Error> {
         let Some(bytes) = run.read(self)? else { return Ok(None) };
-        let mut lines = (run.end - run.size + 1..).zip(bytes.split_inclusive(|byte| *byte == b'\n'));
+        let mut lines =
+            (run.end - run.size + 1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')).peekable();
         let manifests = wanted.iter().map(|number| {
             let (_, line) = lines.find(|(at, _)| at == number)?;
             let manifest = Manifest::decode(&manifest_name(*number), line).ok()?;
-            (manifest.sequence == *number).then_some(manifest)
+            let is_followed = lines.peek().is_none_or(|(_, next)| {
+                str::from_utf8(next).is_ok_and(|next| next.contains(&digest_of(line)))
+            });
+            (manifest.sequence == *number && is_followed).then_some(manifest)
         });
         Ok(manifests.collect())
     }

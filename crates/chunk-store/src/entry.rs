@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::checksum;
 use crate::error::Error;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, split_epoch};
 use crate::summary::Summary;
 
 /// The version of a mark. A mark has exactly the keys of version 1, so that earlier programs refuse it by its version.
@@ -33,7 +34,8 @@ pub(crate) struct Mark {
 
 impl Entry {
     /// Parses an entry, and checks that it is consistent.
-    pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Entry, Error> {
+    pub(crate) fn decode(name: &str, stored: &[u8]) -> Result<Entry, Error> {
+        let bytes = &*checksum::strip(name, stored)?;
         let unread = |error| Error::damaged(name, format!("no manifest: {error}"));
         let (manifest, summary): (Manifest, _) = match without_summary(bytes) {
             Some((rest, summary)) => (
@@ -53,7 +55,7 @@ impl Entry {
                 None => Entry::Chunk(Box::new(manifest), summary),
             },
         };
-        if entry.encode() == bytes {
+        if entry.encode_keys() == bytes && (entry.gets_checksum() || bytes.len() == stored.len()) {
             Ok(entry)
         } else {
             Err(Error::damaged(name, "it is not in canonical form"))
@@ -61,6 +63,17 @@ impl Entry {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
+        let bytes = self.encode_keys();
+        if self.gets_checksum() { checksum::add(&bytes) } else { bytes }
+    }
+
+    /// Released programs refuse an unknown key, and read up to the first mark. A mark needs no checksum, because the
+    /// chain checks each of its values.
+    fn gets_checksum(&self) -> bool {
+        matches!(self, Entry::Chunk(chunk, _) if split_epoch(&chunk.path).is_some_and(|(_, epoch)| epoch > 0))
+    }
+
+    fn encode_keys(&self) -> Vec<u8> {
         match self {
             Entry::Mark(mark) => mark.as_manifest().encode(),
             Entry::Chunk(manifest, None) => manifest.encode(),

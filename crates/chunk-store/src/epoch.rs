@@ -9,6 +9,7 @@ use std::time::UNIX_EPOCH;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::checksum;
 use crate::error::Error;
 use crate::manifest::Manifest;
 use crate::store::Store;
@@ -100,8 +101,7 @@ impl Epoch {
     pub(crate) fn write(mut self, store: &Store, clock: &host::Clock) -> Result<(), Error> {
         let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.written_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        let mut bytes = serde_json::to_vec(&self).expect("numbers, texts and lists become JSON");
-        bytes.push(b'\n');
+        let bytes = self.encode();
         assert_eq!(Epoch::decode(self.number, &bytes)?, self, "an epoch decodes to itself");
         store.place().put_new(&epoch_name(self.number), bytes.into())?;
         self.write_hint(store)
@@ -119,14 +119,13 @@ impl Epoch {
     pub(crate) fn write_spare(&self, store: &Store) -> Result<(), Error> {
         let mut spare = self.clone();
         spare.chunks.iter_mut().flat_map(|(_, summary)| summary).for_each(|summary| summary.ranges.clear());
-        let bytes = serde_json::to_vec(&spare).expect("numbers, texts and lists become JSON");
-        store.place().put(SPARE, bytes.into())
+        store.place().put(SPARE, spare.encode().into())
     }
 
     /// Reads the spare copy. `None` if there is none.
     pub(crate) fn spare(store: &Store) -> Result<Option<Epoch>, Error> {
         let Some(bytes) = store.place().get(SPARE, BYTES_MAX)? else { return Ok(None) };
-        let spare: Option<Epoch> = serde_json::from_slice(&bytes).ok();
+        let spare: Option<Epoch> = serde_json::from_slice(&checksum::strip(SPARE, &bytes)?).ok();
         Ok(spare.filter(|spare| spare.flaw(spare.number).is_none()))
     }
 
@@ -140,11 +139,18 @@ impl Epoch {
         self.mark
     }
 
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = serde_json::to_vec(self).expect("numbers, texts and lists become JSON");
+        bytes.push(b'\n');
+        checksum::add(&bytes)
+    }
+
     fn decode(number: u64, bytes: &[u8]) -> Result<Epoch, Error> {
         #[derive(Deserialize)]
         struct Version {
             version: u32,
         }
+        let bytes = &*checksum::strip(&epoch_name(number), bytes)?;
         let damaged = |what: String| Error::damaged(epoch_name(number), what);
         let epoch: Epoch =
             serde_json::from_slice(bytes).map_err(|error| match serde_json::from_slice(bytes) {

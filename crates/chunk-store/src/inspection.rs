@@ -101,7 +101,10 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
                 problems.add(name, format!("it says that it is manifest {}", stored.sequence()));
             }
             (Some(Some(Entry::Chunk(stored, _))), Some(known)) if *stored != *known => {
-                problems.add(name, "it differs from its copy in checkpoints/".to_owned());
+                problems.add(
+                    name,
+                    "it differs from its copy in checkpoints/, so one of the two is damaged".to_owned(),
+                );
             }
             (Some(Some(Entry::Chunk(stored, _))), None) if number > first_bad => later.push(*stored),
             _ => {}

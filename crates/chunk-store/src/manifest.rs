@@ -19,6 +19,8 @@ pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 /// that must not touch them.
 const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
 const FILES_MAX: usize = 64;
+/// No file has this many bytes or rows. The bound keeps a damaged count from overflowing a sum.
+const COUNT_MAX: u64 = 1 << 48;
 
 /// What one chunk contains. The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,7 +180,10 @@ impl Manifest {
     /// Returns what is wrong with the manifest, as far as it can be seen without others.
     pub(crate) fn flaw(&self) -> Option<String> {
         if !VERSIONS.contains(&self.version) {
-            return Some(format!("version {} is not known; this program reads 1 to 3", self.version));
+            return Some(format!(
+                "version {} is not known; this program reads chunks of versions 1 and 2",
+                self.version
+            ));
         }
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
@@ -197,6 +202,10 @@ impl Manifest {
             (are_gaps, "its gaps do not lie between its blocks"),
             ((1..=FILES_MAX).contains(&self.files.len()), "it has no files, or too many"),
             (self.files.keys().all(|name| is_plain(name) && !name.contains('/')), "a file has no plain name"),
+            (
+                self.files.values().all(|file| file.bytes.max(file.rows) < COUNT_MAX),
+                "a file is impossibly large",
+            ),
             (self.files.values().all(|file| is_digest(&file.sha256)), "a SHA-256 is none"),
             (self.path.split('/').all(is_plain), "its path is not plain"),
             (self.replaces.iter().all(|id| is_digest(id)), "an id that it replaces is none"),
@@ -351,7 +360,8 @@ pub(crate) mod tests {
         let mut spaced = good.encode();
         spaced.insert(1, b' ');
         assert!(Manifest::decode("m", &spaced).is_err());
-        let changes: [fn(&mut Manifest); 10] = [
+        let changes: [fn(&mut Manifest); 11] = [
+            |m| m.files.values_mut().for_each(|file| file.bytes = u64::MAX),
             |m| m.version = 4,
             |m| m.first_block = 6,
             |m| m.last_block = 4,

@@ -22,7 +22,12 @@ impl Epoch {
         let place = store.place();
         self.write_hint(store)?;
         self.write_spare(store)?;
-        let live: HashSet<&str> = self.chunks.iter().map(|(chunk, _)| chunk.path.as_str()).collect();
+        let chunks = || self.chunks.iter().map(|(chunk, _)| chunk);
+        // A manifest from before the first epoch has no checksum, so its path may be damaged. Its id cannot be.
+        let by_id = chunks()
+            .filter(|chunk| chunk.sequence < self.first_mark)
+            .map(|chunk| format!("{CHUNKS}/{}-{}-{:.16}", chunk.first_block, chunk.last_block, chunk.chunk));
+        let live: HashSet<String> = chunks().map(|chunk| chunk.path.clone()).chain(by_id).collect();
         for path in place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}")) {
             if split_epoch(&path).is_some_and(|(_, epoch)| epoch < self.number)
                 && !live.contains(path.as_str())

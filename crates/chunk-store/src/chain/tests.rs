@@ -280,3 +280,69 @@ fn a_backup_with_later_marks_than_epochs_goes_on() {
     reader.refresh().unwrap();
     assert_eq!((reader.epoch(), reader.live().len()), (4, 4));
 }
+
+fn replace_once(store: &Store, name: &str, old: &str, new: &str) {
+    let text = String::from_utf8(store.place().get(name, u64::MAX).unwrap().unwrap().to_vec()).unwrap();
+    assert_eq!(text.matches(old).count(), 1, "{old} in {text}");
+    store.place().put(name, text.replace(old, new).into()).unwrap();
+}
+
+#[test]
+fn no_flipped_bit_in_an_epoch_or_the_newest_manifest_is_believed() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    seal(&mut chain);
+    begin_and_remove(&mut chain, &[]);
+    let expect_refused = |name: &str, is_believed: &dyn Fn() -> bool| {
+        let whole = store.place().get(name, u64::MAX).unwrap().unwrap();
+        for bit in 0..whole.len() * 8 {
+            let mut flipped = whole.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            store.place().put(name, flipped.into()).unwrap();
+            assert!(!is_believed(), "bit {bit} of {name}");
+        }
+        store.place().put(name, whole).unwrap();
+        assert!(is_believed());
+    };
+    let opens = || ManifestChain::of(&store).refresh().is_ok();
+    expect_refused(&crate::epoch::epoch_name(1), &opens);
+    expect_refused("upkeep/epoch.json", &|| matches!(Epoch::spare(&store), Ok(Some(_))));
+    for summary in [None, Some(&Summary::default())] {
+        let newest = upload(&chain);
+        assert!(chain.publish_with(&newest, summary).unwrap());
+        expect_refused(&manifest_name(newest.sequence), &opens);
+    }
+}
+
+#[test]
+fn a_damaged_path_in_a_manifest_without_a_checksum_costs_no_file() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chunk = manifest(None, 0, 9);
+    chunk.path = format!("chunks/0-9-{}", chunk.computed_id().unwrap().short());
+    store.place().put(&chunk.object_name("records.parquet"), "rows".into()).unwrap();
+    assert!(ManifestChain::of(&store).publish(&chunk).unwrap());
+    replace_once(&store, &manifest_name(1), "chunks/0-9", "chunks/0-8");
+    let mut chain = ManifestChain::of(&store);
+    chain.refresh().unwrap();
+    begin_and_remove(&mut chain, &[]);
+    assert_eq!(store.place().list(&chunk.path, "").unwrap(), ["records.parquet"]);
+}
+
+#[test]
+fn a_damaged_copy_that_looks_like_a_manifest_is_passed_over_and_written_again() {
+    for number in 1..=32_u64 {
+        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let mut chain = ManifestChain::of(&store);
+        let all: Vec<Manifest> = (0..33).map(|_| seal(&mut chain)).collect();
+        let name = format!("checkpoints/16/{:020}.jsonl", number.next_multiple_of(RUN));
+        let whole = store.place().get(&name, u64::MAX).unwrap();
+        replace_once(&store, &name, &all[cast(number) - 1].path, "chunks/other");
+        if !number.is_multiple_of(RUN) {
+            store.each_manifest(&mut |read| assert_eq!(read, all[cast(read.sequence) - 1])).unwrap();
+        }
+        let mut late = ManifestChain::of(&store);
+        assert_eq!(late.next_after(0).unwrap(), all, "copy {number}");
+        seal(&mut late);
+        assert_eq!(store.place().get(&name, u64::MAX).unwrap(), whole, "copy {number}");
+    }
+}

@@ -50,7 +50,12 @@ impl Graces {
         let mut found = VecDeque::new();
         // A daemon may be started more often than the grace lasts, so the time before its start counts too.
         for epoch in (1..=epoch).rev().take_while(|_| self.newest.is_none() && !was_stale) {
-            let Some(read) = Epoch::read(chain.store(), epoch)? else { break };
+            let read = match Epoch::read(chain.store(), epoch) {
+                Ok(Some(read)) => read,
+                // The dead files of a damaged epoch go with those of the next one.
+                Ok(None) | Err(Error::Damaged { .. }) => break,
+                Err(error) => return Err(error),
+            };
             let age = Duration::from_millis(unix_ms(clock.wall()).saturating_sub(read.began_ms()));
             found.push_front(Began { epoch, seen_at: clock.monotonic(), age });
             if age >= grace {
