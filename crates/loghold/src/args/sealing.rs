@@ -241,7 +241,7 @@ pub(crate) struct CompactArguments {
     /// The plan of the dataset, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: PathBuf,
-    /// Make chunks of at most this many bytes, up to 2 GiB
+    /// Merge at most this many bytes into one chunk, up to 2 GiB
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20, value_parser = clap::value_parser!(u64).range(1..=2 << 30))]
     pub(crate) bytes_max: u64,
     /// Merge at least this many chunks into one

@@ -142,7 +142,7 @@ impl FieldIds {
         {
             for file in chunk.files.keys() {
                 match stored_schema(chain.store(), chunk, file) {
-                    Ok(schema) => self.expect_known(chunk, file, &schema)?,
+                    Ok(schema) => self.expect_known(chain.store(), chunk, file, &schema)?,
                     // A lost file is reported to those who read it, and says nothing about the columns.
                     Err(Error::Damaged { .. }) => {}
                     Err(error) => return Err(error),
@@ -168,7 +168,18 @@ impl FieldIds {
     }
 
     /// Checks that each numbered column of a file is listed with its number and its type.
-    pub(crate) fn expect_known(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
+    pub(crate) fn expect_known(
+        &self,
+        store: &Store,
+        chunk: &Manifest,
+        file: &str,
+        schema: &Schema,
+    ) -> Result<(), Error> {
+        // A footer has no checksum, so the list is blamed only if the file matches its digest.
+        self.compare(chunk, file, schema).or_else(|error| store.read_file(chunk, file).and(Err(error)))
+    }
+
+    fn compare(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
         let known = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
         for field in schema.fields() {
             let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };

@@ -247,10 +247,17 @@ pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReade
 
 /// Returns the columns of a chunk's file.
 pub(crate) fn stored_schema(store: &Store, chunk: &Manifest, file: &str) -> Result<Schema, Error> {
-    let footer = footer(store, chunk, file)?;
+    schema_of(&chunk.object_name(file), &footer(store, chunk, file)?)
+}
+
+pub(crate) fn rows_of(footer: &ParquetMetaData) -> u64 {
+    footer.file_metadata().num_rows().cast_unsigned()
+}
+
+pub(crate) fn schema_of(name: &str, footer: &ParquetMetaData) -> Result<Schema, Error> {
     let metadata = footer.file_metadata();
     let schema = parquet_to_arrow_schema(metadata.schema_descr(), metadata.key_value_metadata());
-    schema.map_err(|error| unread(&chunk.object_name(file), error))
+    schema.map_err(|error| unread(name, error))
 }
 
 /// Returns the footer of a chunk's file.

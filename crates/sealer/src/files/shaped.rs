@@ -128,6 +128,11 @@ pub(crate) fn generation(chunk: &Manifest) -> Option<u32> {
     chunk.files.keys().find_map(|name| name.strip_prefix("_shape-")?.strip_suffix(".json")?.parse().ok())
 }
 
+/// Returns the names of a chunk's Parquet files.
+pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
+    chunk.files.keys().filter(|file| generation(chunk).is_none() || file.ends_with(".parquet"))
+}
+
 /// Returns whether a pin has replaced some chunks, and not the last one yet. No epoch may begin then, because the table
 /// still needs the chunks that it has replaced.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {

@@ -3,18 +3,20 @@
 use std::collections::HashSet;
 
 use chunk_store::{Error, Manifest, Problem, Problems, Store, chunk_folder, inspect};
+use quantity::counted;
+use ring::digest::{SHA256, digest};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::parquet_file::stored_schema;
-use crate::files::shaped::{Shaped, generation};
+use crate::files::parquet_file::{footer, rows_of, schema_of};
+use crate::files::shaped::{Shaped, generation, tables_of};
 
 /// How much of each file is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Depth {
-    /// Its end, which shows that it is there with its length and its columns.
+    /// Its end, which shows that it is there with its length, its columns and its number of rows.
     Footers,
-    /// All of it, to compare its digest too.
+    /// All of it, to compare its digests too.
     Digests,
 }
 
@@ -49,18 +51,12 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
     let (mut done, bytes) = (0, found.chunks.iter().map(Manifest::bytes).sum());
     for chunk in &found.chunks {
         problems.note(Shaped::of(store, chunk))?;
-        for file in
-            chunk.files.keys().filter(|file| generation(chunk).is_none() || file.ends_with(".parquet"))
-        {
+        let field_ids = field_ids.as_ref().filter(|_| generation(chunk).is_none());
+        for file in tables_of(chunk) {
             if depth == Depth::Digests {
-                problems.note(store.read_file(chunk, file))?;
+                problems.note(check_digests(store, chunk, file))?;
             }
-            let schema = problems.note(stored_schema(store, chunk, file))?;
-            if let Some((schema, field_ids)) =
-                schema.zip(field_ids.as_ref().filter(|_| generation(chunk).is_none()))
-            {
-                problems.note(field_ids.expect_known(chunk, file, &schema))?;
-            }
+            problems.note(check_footer(store, chunk, file, field_ids))?;
         }
         done += chunk.bytes();
         progress(done, bytes);
@@ -77,4 +73,31 @@ pub fn audit(store: &Store, depth: Depth, progress: &mut dyn FnMut(u64, u64)) ->
         bytes,
         problems: problems.into_vec(),
     })
+}
+
+fn check_digests(store: &Store, chunk: &Manifest, file: &str) -> Result<(), Error> {
+    let sha256 = hex::encode(digest(&SHA256, &store.read_file(chunk, file)?));
+    let is_right = chunk.files.get(file).is_some_and(|entry| entry.sha256 == sha256);
+    if is_right { Ok(()) } else { Err(misstated(chunk, file, &format!("the SHA-256 {sha256}"))) }
+}
+
+fn check_footer(
+    store: &Store,
+    chunk: &Manifest,
+    file: &str,
+    field_ids: Option<&FieldIds>,
+) -> Result<(), Error> {
+    let footer = footer(store, chunk, file)?;
+    let (rows, schema) = (rows_of(&footer), schema_of(&chunk.object_name(file), &footer)?);
+    if chunk.files.get(file).is_some_and(|entry| entry.rows != rows) {
+        store.read_file(chunk, file)?;
+        return Err(misstated(chunk, file, &counted(rows, "row")));
+    }
+    field_ids.map_or(Ok(()), |field_ids| field_ids.expect_known(store, chunk, file, &schema))
+}
+
+/// Returns the error for a manifest that is wrong about a file, although that file matches its BLAKE3.
+fn misstated(chunk: &Manifest, file: &str, fact: &str) -> Error {
+    let what = format!("it is wrong about {}, which is whole and has {fact}", chunk.object_name(file));
+    Error::damaged(format!("manifests/{:020}.json", chunk.sequence), what)
 }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 
 use crate::maintain::appended::Appended;
+use crate::maintain::limits::Limits;
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike};
 use crate::plan::Plan;
 use crate::seal::resume_point::expect_dataset;
@@ -24,14 +25,14 @@ pub struct Compaction {
 pub enum Compacted {
     /// This chunk has replaced them.
     Merged(Box<Manifest>),
-    /// Another compaction had replaced some of the chunks with these blocks, so the run was skipped.
+    /// Another writer had replaced or dropped some of the chunks with these blocks, so the run was skipped.
     Overtaken(RangeInclusive<u64>),
 }
 
 /// Merges small chunks that follow each other, and returns the manifests of the new ones.
 ///
 /// Sealers and other compactions may run at the same time. Chunks are replaced at the moment when the new
-/// manifest is written.
+/// manifest is written. If a [`Keeper`](crate::Keeper) lets rows expire, the new chunks stay within its limits.
 ///
 /// # Errors
 /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also when other writers
@@ -60,7 +61,7 @@ pub fn compact_each(
     chain.refresh()?;
     expect_dataset(plan, &chain)?;
     Origin::of(&mut chain)?.expect_whole()?;
-    for Group { blocks, numbers } in groups(&chain.live(), compaction) {
+    for Group { blocks, numbers } in groups(&chain, compaction)? {
         // With a new epoch, the chain forgets the chunks that are no longer live.
         let Some(chunks) = numbers.into_iter().map(|number| chain.numbered(number).cloned()).collect() else {
             report(Compacted::Overtaken(blocks));
@@ -86,20 +87,26 @@ struct Group {
     numbers: Vec<u64>,
 }
 
-/// Groups the chunks to merge: they keep their records in the same way, and are small enough together.
-fn groups(live: &[&Manifest], compaction: Compaction) -> Vec<Group> {
-    let mut runs: Vec<Vec<&Manifest>> = Vec::new();
-    let mut bytes = 0_u64;
-    for chunk in live {
+/// Groups the chunks to merge: they keep their records in the same way, and are within the limits together.
+fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, Error> {
+    // The credentials for a store without upkeep need not cover the note.
+    let limits = if chain.epoch() > 0 { Limits::read(chain.store())? } else { Limits::NONE };
+    let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
+    let (mut runs, mut appended) = (Vec::<Vec<&Manifest>>::new(), Appended::default());
+    let (mut bytes, mut start_ms) = (0_u64, 0);
+    for chunk in chain.live() {
+        let times = if span_ms_max < u64::MAX { appended.of(chain, chunk)? } else { None };
+        let [first_ms, last_ms] = times.unwrap_or_default();
         let fits = |run: &&mut Vec<&Manifest>| {
             run.last().is_some_and(|before| are_alike(before, chunk))
-                && bytes.saturating_add(chunk.bytes()) <= compaction.bytes_max
+                && bytes.saturating_add(chunk.bytes()) <= bytes_max
+                && last_ms.saturating_sub(start_ms) <= span_ms_max
         };
         if let Some(run) = runs.last_mut().filter(fits) {
             run.push(chunk);
         } else {
             runs.push(vec![chunk]);
-            bytes = 0;
+            (bytes, start_ms) = (0, first_ms);
         }
         bytes = bytes.saturating_add(chunk.bytes());
     }
@@ -107,5 +114,5 @@ fn groups(live: &[&Manifest], compaction: Compaction) -> Vec<Group> {
         let blocks = run.first()?.first_block..=run.last()?.last_block;
         Some(Group { blocks, numbers: run.iter().map(|chunk| chunk.sequence).collect() })
     };
-    runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(group).collect()
+    Ok(runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(group).collect())
 }

@@ -6,6 +6,7 @@ use chunk_store::{Error, Manifest, ManifestChain};
 use host::Clock;
 
 use crate::maintain::appended::Appended;
+use crate::maintain::limits::Limits;
 use crate::maintain::rewrite::rows_in;
 use crate::maintain::steady_time::{SteadyTime, accept_clock, millis};
 use crate::plan::upkeep::Upkeep;
@@ -22,6 +23,8 @@ pub(crate) struct Expirer {
     time: SteadyTime,
     /// Whether the store is known to have no note of the time.
     is_cleared: bool,
+    /// The limits that this process has noted in the store.
+    noted: Option<Limits>,
     /// How far the machine's clock is ahead of the steady time, if that keeps old rows.
     pub(crate) late_by: Option<Duration>,
     /// When to look again if no chunk is added, by the clock that never jumps.
@@ -37,6 +40,11 @@ impl Expirer {
         (upkeep, clock): (&Upkeep, &Clock),
         appended: &mut Appended,
     ) -> Result<usize, Error> {
+        let limits = Limits::of(upkeep);
+        if self.noted != Some(limits) {
+            limits.write(chain.store())?;
+            self.noted = Some(limits);
+        }
         let (live, bytes_max) = (chain.live(), upkeep.bytes_max().unwrap_or(u64::MAX));
         let mut bytes: u64 = live.iter().map(|chunk| chunk.bytes()).sum();
         let is_beyond = |chunk: &&&Manifest| {
@@ -51,7 +59,7 @@ impl Expirer {
             if !self.is_cleared {
                 accept_clock(chain.store())?;
             }
-            *self = Expirer { is_cleared: true, ..Expirer::default() };
+            *self = Expirer { is_cleared: true, noted: self.noted, ..Expirer::default() };
             return Ok(by_size);
         };
         let (wall_ms, now, pause_max) = (unix_ms(clock.wall()), clock.monotonic(), (age / 10).max(PAUSE_MIN));

@@ -11,9 +11,9 @@ use crate::files::shaped::{generation, is_pin_under_way};
 use crate::maintain::appended::Appended;
 use crate::maintain::expiry::Expirer;
 use crate::maintain::graces::Graces;
+use crate::maintain::limits::{Limits, PARTS_OF_KEPT};
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
-use crate::maintain::steady_time::millis;
-use crate::maintain::tiers::{LAST_TIER, Limits, Piece, next_merge};
+use crate::maintain::tiers::{LAST_TIER, Piece, next_merge};
 use crate::plan::Plan;
 use crate::plan::upkeep::Upkeep;
 use crate::seal::pinning::take_back_pin;
@@ -22,9 +22,6 @@ use crate::seal::resume_point::expect_dataset;
 
 /// The size of a finished chunk at most. A merge makes it in memory.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
-
-/// A finished chunk has at most one part in this many of what a table keeps.
-const PARTS_OF_KEPT: u32 = 10;
 
 /// The least and the most time between two epochs while there is a reason for one.
 const EPOCH_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
@@ -290,14 +287,7 @@ impl Keeper {
         reason = "the two mean different things, and one caller takes them apart"
     )]
     fn merge(&mut self) -> Result<Option<Option<Manifest>>, Error> {
-        let limits = Limits {
-            bytes_max: self
-                .upkeep
-                .bytes_max()
-                .map_or(u64::MAX, |bytes| bytes / u64::from(PARTS_OF_KEPT))
-                .min(CHUNK_BYTES_MAX),
-            span_ms_max: self.upkeep.age_max().map_or(u64::MAX, |age| millis(age / PARTS_OF_KEPT)),
-        };
+        let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
         let (chain, live, mut failure) = (&self.chain, self.chain.live(), None);
         let pieces =
             live.iter().zip([None].into_iter().chain(live.iter().map(Some))).map_while(|(chunk, before)| {
@@ -362,7 +352,7 @@ impl Keeper {
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
         Ok(match run.rewrite((&self.plan, self.scratch.as_ref()), &mut self.chain, without, summary)? {
-            Rewritten::As(left) => Some(rows - rows_in([&*left])),
+            Rewritten::As(left) => Some(rows.saturating_sub(rows_in([&*left]))),
             Rewritten::Needless => Some(0),
             Rewritten::Overtaken => None,
         })

@@ -6,6 +6,7 @@ pub(crate) mod compact;
 pub(crate) mod expiry;
 pub(crate) mod graces;
 pub(crate) mod keeper;
+mod limits;
 pub(crate) mod loss;
 pub(crate) mod rewrite;
 pub(crate) mod steady_time;

@@ -15,10 +15,10 @@ use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::parquet_file::{self, Encoder, PORTION_BYTES, PORTION_ROWS, unread};
+use crate::files::parquet_file::{self, Encoder, PORTION_BYTES, PORTION_ROWS, rows_of, unread};
 use crate::files::removed::unless_removed;
 use crate::files::scratch::Scratch;
-use crate::files::shaped::{Shaped, generation};
+use crate::files::shaped::{Shaped, generation, tables_of};
 use crate::plan::{Plan, TRANSID};
 use crate::rows::tables::Filled;
 use crate::seal::encoding::{Encoding, Files};
@@ -87,7 +87,7 @@ impl Run {
             for name in chunk.files.keys() {
                 let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
                 let schema = schema.map_err(|error| unless_removed(chain, error))?;
-                field_ids.expect_known(&chunk, name, &schema)?;
+                field_ids.expect_known(chain.store(), &chunk, name, &schema)?;
                 // Older files have no column numbers, and the new file gets its own.
                 let fields =
                     schema.fields().iter().map(|field| Field::clone(field).with_metadata(HashMap::new()));
@@ -130,7 +130,11 @@ impl Run {
             }
             files => files?,
         };
-        assert_eq!(rows_in([&manifest]) + sieve.left_out, rows_in(&self.chunks), "every other row is kept");
+        let rows = rows_in([&manifest]) + sieve.left_out;
+        if rows != rows_in(&self.chunks) {
+            // The count in a manifest may be damaged. The files have matched their digests, so they decide.
+            assert_eq!(rows, self.rows_in_files(chain)?, "every other row is kept");
+        }
         if self.chunks.len() == 1 && sieve.left_out == 0 {
             return Ok(Rewritten::Needless);
         }
@@ -140,6 +144,11 @@ impl Run {
         let published =
             Draft::new(manifest, files, summary).with_front(front).replace(plan, chain, &self.chunks)?;
         Ok(published.map_or(Rewritten::Overtaken, |manifest| Rewritten::As(Box::new(manifest))))
+    }
+
+    fn rows_in_files(&self, chain: &ManifestChain) -> Result<u64, Error> {
+        let files = self.chunks.iter().flat_map(|chunk| tables_of(chunk).map(move |file| (chunk, file)));
+        files.map(|(chunk, file)| Ok(rows_of(&parquet_file::footer(chain.store(), chunk, file)?))).sum()
     }
 
     /// Encodes the rows of a table that shapes itself. Their columns are matched by field id, and twins stay.
@@ -193,11 +202,13 @@ impl Run {
                 let Some(schema) = self.columns.get(name) else { continue };
                 let mut add =
                     |batch| encoding.add(&Filled { file: name.clone(), kind: entry.kind, batch }, &field_ids);
+                let mut batches =
+                    parquet_file::reader(name, chain.store().read_file(chunk, name)?)?.peekable();
                 // A file without rows still has its columns.
-                if entry.rows == 0 {
+                if batches.peek().is_none() {
                     add(RecordBatch::new_empty(SchemaRef::clone(schema)))?;
                 }
-                for batch in parquet_file::reader(name, chain.store().read_file(chunk, name)?)? {
+                for batch in batches {
                     let batch = batch.and_then(|batch| sieve.sift(widened(&batch, schema)?, TRANSID));
                     add(batch.map_err(|error| unread(name, error))?)?;
                 }

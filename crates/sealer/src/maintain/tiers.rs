@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use crate::maintain::limits::Limits;
+
 pub(crate) const LAST_TIER: u8 = 4;
 
 /// How many chunks of a tier make one of the next.
@@ -23,13 +25,6 @@ pub(crate) struct Piece {
     pub(crate) appended_ms: [u64; 2],
     /// Whether it can be in one chunk with the one before.
     pub(crate) follows: bool,
-}
-
-/// The limits of a merged chunk. Rows expire with their whole chunk, so it must be a small part of what is kept.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
-    pub(crate) bytes_max: u64,
-    pub(crate) span_ms_max: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

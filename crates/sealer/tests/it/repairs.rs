@@ -207,3 +207,32 @@ fn a_sealer_that_runs_writes_nothing_after_a_manifest_that_is_gone() {
     assert!(!world.memory.names().contains(&manifest(3)));
     assert_eq!(log.first_id().get(), 5, "the log keeps the new records");
 }
+
+#[test]
+fn a_manifest_that_is_wrong_about_a_whole_file_is_named_and_a_compaction_mends_it() {
+    let changes: [fn(&mut sealer::FileEntry); 3] =
+        [|file| file.rows = 0, |file| file.rows = 3, |file| file.sha256 = "0".repeat(64)];
+    for change in changes {
+        let plan = with_columns(&["a"]);
+        let (world, _log) = sealed(&plan, 2);
+        let mut newest = world.memory.store().manifest(2).unwrap().unwrap();
+        newest.files.values_mut().for_each(change);
+        world.memory.set(&manifest(2), newest.encode());
+        assert_eq!(problems(&world, Depth::Digests), [manifest(2)]);
+        assert_eq!(compact(&plan, &world.memory.store(), ALL).unwrap()[0].files["t.parquet"].rows, 4);
+        assert_eq!(problems(&world, Depth::Digests), [""; 0]);
+    }
+}
+
+#[test]
+fn a_damaged_footer_is_never_blamed_on_another_object() {
+    let (world, _log) = sealed(&with_columns(&["a"]), 1);
+    let name = world.memory.store().manifest(1).unwrap().unwrap().object_name("t.parquet");
+    let whole = world.memory.object(&name).to_vec();
+    for at in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 2;
+        world.memory.set(&name, flipped);
+        assert_eq!(problems(&world, Depth::Digests), [name.as_str()], "byte {at}");
+    }
+}

@@ -207,7 +207,9 @@ fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Ex
     let ended = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
         Compacted::Merged(chunk) => reports.push(ChunkReport::new(&chunk)),
         Compacted::Overtaken(blocks) => {
-            notes.say(&format!("blocks {blocks:?} are skipped: another compaction was first"));
+            notes.say(&format!(
+                "blocks {blocks:?} are skipped: another compaction, an erasure or the expiry was first"
+            ));
         }
         _ => {}
     });

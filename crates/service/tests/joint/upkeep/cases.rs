@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use host::sim::ManualClock;
-use sealer::{Dataset, Expiry, Keeper, Loss, SealedTables, accept_clock, accept_loss};
+use sealer::{Compaction, Dataset, Expiry, Keeper, Loss, SealedTables, accept_clock, accept_loss, compact};
 
 use crate::bucket::FILE;
 use crate::upkeep::GRACE;
@@ -177,4 +177,41 @@ fn the_rest_of_a_table_answers_after_its_loss_is_accepted() {
         assert_eq!(site.rows(), [3, 4, 6, 7], "{columns}");
         assert!(Loss::of(&store).unwrap().is_empty());
     }
+}
+
+#[test]
+fn rows_expire_although_somebody_compacts_after_each_chunk() {
+    for bound in [Expiry::Age(10 * DAY), Expiry::Bytes(20_000)] {
+        let mut site = Site::of(1, "auto");
+        (site.upkeep.expire, site.bucket.judge().age_max) = (vec![bound], Duration::ZERO);
+        let (plan, store) = (site.plan(0, ""), site.bucket.store());
+        let merge = || compact(&plan, &store, Compaction { bytes_max: 1 << 30, chunks_min: 2 }).unwrap();
+        let mut keeper = site.keeper(&store);
+        for _ in 0..20 {
+            site.play(&mut keeper, 1, DAY);
+            merge();
+        }
+        assert!(site.rows().len() <= 11 && site.rows().last() == Some(&20), "{:?}", site.rows());
+        site.upkeep.expire.clear();
+        keeper.configure(&site.upkeep);
+        settle(&mut keeper);
+        merge();
+        assert_eq!(site.table().chunks().len(), 1, "the limits go with the bound");
+    }
+}
+
+#[test]
+fn a_damaged_epoch_is_refused_and_costs_no_row() {
+    let site = Site::of(1, "auto");
+    let store = site.bucket.store();
+    site.play(&mut site.keeper(&store), 5, GRACE);
+    let name = site.bucket.names("epochs/0").pop().unwrap();
+    let whole = store.place().get(&name, u64::MAX).unwrap().unwrap();
+    site.bucket.judge().stop();
+    let damaged = str::from_utf8(&whole).unwrap().replacen("chunks/0-", "chunks/1-", 1);
+    store.place().put(&name, damaged.into()).unwrap();
+    assert!(site.keeper(&store).step().unwrap_err().to_string().contains("checksum"));
+    assert_eq!(accept_loss(&store, &site.time.clock()).unwrap().chunks, []);
+    site.play(&mut site.keeper(&store), 3, GRACE);
+    assert_eq!(site.rows(), [1, 2, 3, 4, 5, 6, 7, 8]);
 }

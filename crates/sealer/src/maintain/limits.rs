@@ -1,0 +1,51 @@
+//! `Limits`: how large a merged chunk may be. Rows expire with their whole chunk, so it must be a small part of what is
+//! kept.
+//!
+//! Only the keeper knows what a table keeps. It leaves a note in the store, which a compaction obeys.
+
+use chunk_store::{Error, Store};
+use serde::{Deserialize, Serialize};
+
+use crate::maintain::steady_time::millis;
+use crate::plan::upkeep::Upkeep;
+
+/// A merged chunk has at most one part in this many of what a table keeps.
+pub(crate) const PARTS_OF_KEPT: u32 = 10;
+
+const NOTE: &str = "upkeep/limits.json";
+const NOTE_BYTES_MAX: u64 = 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Limits {
+    pub(crate) bytes_max: u64,
+    pub(crate) span_ms_max: u64,
+}
+
+impl Limits {
+    pub(crate) const NONE: Limits = Limits { bytes_max: u64::MAX, span_ms_max: u64::MAX };
+
+    pub(crate) fn of(upkeep: &Upkeep) -> Limits {
+        Limits {
+            bytes_max: upkeep.bytes_max().map_or(u64::MAX, |bytes| bytes / u64::from(PARTS_OF_KEPT)),
+            span_ms_max: upkeep.age_max().map_or(u64::MAX, |age| millis(age / PARTS_OF_KEPT)),
+        }
+    }
+
+    pub(crate) fn at_most(self, bytes_max: u64) -> Limits {
+        Limits { bytes_max: self.bytes_max.min(bytes_max), ..self }
+    }
+
+    pub(crate) fn read(store: &Store) -> Result<Limits, Error> {
+        let Some(bytes) = store.place().get(NOTE, NOTE_BYTES_MAX)? else { return Ok(Limits::NONE) };
+        serde_json::from_slice(&bytes).map_err(|error| {
+            Error::damaged(NOTE, format!("{error}; upkeep writes it again at its next start"))
+        })
+    }
+
+    pub(crate) fn write(self, store: &Store) -> Result<(), Error> {
+        if self == Limits::NONE {
+            return store.place().remove(NOTE);
+        }
+        store.place().put(NOTE, serde_json::to_vec(&self).expect("numbers become JSON").into())
+    }
+}
