@@ -13,6 +13,7 @@
 mod catalog;
 mod change;
 mod condition;
+mod crash;
 mod error;
 mod file_check;
 mod log;
@@ -26,6 +27,7 @@ mod tasks;
 pub use catalog::{Catalog, CatalogBucket, Namespace, path_in};
 pub use change::{Change, Changed};
 pub use condition::{Concern, Condition};
+pub use crash::unless_crashed;
 pub use error::Error;
 pub use log::append::{Append, Appended, Form, RECORDS_MAX};
 pub use log::home::Home;

@@ -76,7 +76,7 @@ pub(crate) async fn tend_output(
     let sealed = Notify::new();
     let look = async {
         loop {
-            step(&output, |output| output.look()).await;
+            step(&output, |output| output.take_look()).await;
             // After a chunk the head can let go of its records, but a fast sealer makes many chunks.
             sleep(SEAL_EVERY).await;
             drop(timeout(OUTPUT_EVERY, sealed.notified()).await);

@@ -13,6 +13,7 @@ use sealer::Keeper;
 use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
+use crate::crash::unless_crashed;
 use crate::error::Error;
 use crate::log::trim::Trim;
 use crate::named::dir::StreamsDir;
@@ -155,10 +156,10 @@ impl NamedStream {
     pub(crate) fn go_on_erasing(&self, dir: &StreamsDir, forget_copies: &ForgetCopies<'_>) -> Turn {
         // The log does not wait for the table, and neither waits for the copies.
         let steps = [
-            self.erase_from_log(dir),
-            self.erase_from_table(dir),
-            self.check_table(dir),
-            self.erase_from_files(dir, forget_copies),
+            unless_crashed(|| self.erase_from_log(dir)),
+            unless_crashed(|| self.erase_from_table(dir)),
+            unless_crashed(|| self.check_table(dir)),
+            unless_crashed(|| self.erase_from_files(dir, forget_copies)),
         ];
         let failure = steps.into_iter().find_map(Result::err).map(|error| error.to_string());
         let mut hindrances = locked(&self.erasures.hindrances);

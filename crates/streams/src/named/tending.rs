@@ -94,7 +94,7 @@ async fn tend_table(named: &Arc<NamedStream>, turns: &Turns) {
     let mut changes = named.stream().log().changes.subscribe();
     loop {
         let sealed = named.sealed.notified();
-        step(named, &turns.tables, |named| named.output.look()).await;
+        step(named, &turns.tables, |named| named.output.take_look()).await;
         sleep(TABLE_EVERY[0]).await;
         if named.output.is_well() {
             tokio::select! {

@@ -17,6 +17,7 @@ use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, Store, Upkeep};
 use tokio::sync::Notify;
 
 use crate::condition::Condition;
+use crate::crash::unless_crashed;
 use crate::error::Error;
 use crate::file_check::FileCheck;
 use crate::log::stream_log::StreamLog;
@@ -265,8 +266,18 @@ impl Output {
 
     /// Reads what is new in the store if there is a reason to, prepares the head, and notes what needs care.
     pub fn look(&self) {
-        let looked = self.tables().and_then(|(tables, log)| self.look_at(&tables, &log));
+        let looked = self.try_look();
         locked(&self.seen).failure = looked.err();
+    }
+
+    /// Like [`Output::look`], and notes a crash as a failure.
+    pub(crate) fn take_look(&self) {
+        let looked = unless_crashed(|| self.try_look());
+        locked(&self.seen).failure = looked.err();
+    }
+
+    fn try_look(&self) -> Result<(), sealer::Error> {
+        self.tables().and_then(|(tables, log)| self.look_at(&tables, &log))
     }
 
     fn look_at(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {

@@ -7,6 +7,7 @@ use host::locked;
 use rtrans::{Reader, TransId};
 use sealer::{Error, Plan, Sealer, Shape, Source, Step};
 
+use crate::crash::unless_crashed;
 use crate::log::stream_log::Opened;
 use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
 
@@ -157,7 +158,7 @@ impl Output {
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }
-        let error = match self.seal() {
+        let error = match unless_crashed(|| self.seal()) {
             Ok(step) => {
                 locked(&self.sealer).last_pause = None;
                 return if matches!(step, Some(Step::Sealed(_) | Step::Overtaken)) {

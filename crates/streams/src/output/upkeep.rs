@@ -6,6 +6,7 @@ use std::time::Duration;
 use host::locked;
 use sealer::{Error, Keeper, Kept};
 
+use crate::crash::unless_crashed;
 use crate::output::{Event, Output, Sealing, Tables, Turn};
 
 /// The least and the most time between a failed step and the next one.
@@ -64,7 +65,7 @@ impl Output {
     /// Takes a step of the upkeep, notes a failure, and returns when to do it again. [`Turn::Soon`] means that there
     /// is nothing to do until the keeper is woken.
     pub(crate) fn take_upkeep_turn(&self) -> Turn {
-        let (kept, now) = (self.keep_up(), self.now());
+        let (kept, now) = (unless_crashed(|| self.keep_up()), self.now());
         let error = match kept {
             Ok(kept) => {
                 locked(&self.seen).upkeep_failure = None;

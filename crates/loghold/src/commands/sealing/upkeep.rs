@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quantity::show_duration;
 use sealer::{Error, Keeper};
+use streams::unless_crashed;
 
 use crate::exit::Outcome;
 use crate::notes::{LastProblem, Notes};
@@ -31,7 +32,7 @@ pub(super) fn start(mut keeper: Keeper, notes: Notes) -> Outcome<SyncSender<()>>
     start_thread("upkeep", move || {
         let mut last = LastProblem::default();
         loop {
-            let step = keeper.step();
+            let step = unless_crashed(|| keeper.step());
             last.say(&notes, step.as_ref().err().map(upkeep_failed).or_else(|| lateness(&keeper)));
             let pause = step.map_or(PAUSE_AFTER_FAILURE, |kept| kept.next_in.unwrap_or(PAUSE_MAX));
             if sealed.recv_timeout(pause.min(PAUSE_MAX)) == Err(RecvTimeoutError::Disconnected) {

@@ -1,0 +1,66 @@
+//! Turns a panic in a step into its failure. Otherwise a step that crashes at every turn would count as well.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// Runs a step of work on a store. A panic prints its message as usual, and becomes an error that does not pass by itself.
+///
+/// # Errors
+/// Those of the step.
+pub fn unless_crashed<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {
+        let what = "the work has crashed because of a bug in Loghold, and its output says where".to_owned();
+        Err(sealer::Error::Store { what, is_transient: false }.into())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use host::Clock;
+    use host::sim::SimDisk;
+    use sealer::{Error, Plan, Scratch, Store, Upkeep};
+
+    use crate::{Concern, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings};
+
+    #[derive(Debug)]
+    struct Crashing;
+
+    impl PlanSource for Crashing {
+        fn plan(&self) -> Result<Plan, Error> {
+            Plan::parse(
+                "dataset = 'a'\nstore = 'file:///nowhere'\n[[table]]\nfile = 'a.parquet'\ncolumns = 'auto'",
+            )
+        }
+
+        fn upkeep(&self) -> Result<Option<Upkeep>, Error> {
+            Ok(Some(Upkeep::default()))
+        }
+
+        fn store(&self, _: &Plan) -> Result<Store, Error> {
+            panic!("a bug")
+        }
+
+        fn report(&self, _: Event<'_>) {}
+    }
+
+    fn concerns_after<T>(turn: fn(&Output) -> T) -> Vec<Concern> {
+        let (disk, clock) = (SimDisk::new(1).disk(), Clock::system());
+        drop(rtrans::Log::open_on(&disk, &clock, rtrans::Options::default()).unwrap());
+        let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
+        let stream = Stream::new(Home::Simulated(disk), &scratch, &clock);
+        let output =
+            OutputSettings { name: "a".to_owned(), source: Arc::new(Crashing), sealing: Sealing::Here };
+        stream.configure(StreamSettings { outputs: vec![output], ..StreamSettings::default() });
+        turn(&stream.outputs()[0]);
+        let crashes = stream.health().into_iter().filter(|condition| condition.what.contains("has crashed"));
+        crashes.map(|condition| condition.concern).collect()
+    }
+
+    #[test]
+    fn a_turn_that_crashes_is_a_condition() {
+        assert_eq!(concerns_after(Output::take_upkeep_turn), [Concern::UpkeepFailing]);
+        assert_eq!(concerns_after(Output::take_turn), [Concern::SealerFailing]);
+        assert_eq!(concerns_after(Output::take_look), [Concern::TableFailing]);
+    }
+}
