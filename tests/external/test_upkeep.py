@@ -16,7 +16,7 @@ from hold import RUN_SECONDS_MAX, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401
 from test_named_streams import STORE, column, machines, sealed, send, troubles
 
-FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/epochs-1"
+FIXTURES = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures"
 AT_ONCE = ("--seal-after", "1ms")
 # It is the greatest text of its column, so the ranges of manifests have it too.
 SECRET = "zz-secret@example.com"
@@ -215,6 +215,46 @@ def test_a_loss_of_metadata_keeps_the_rows_and_brings_no_erased_one_back(idle: D
     assert column(idle, "default.a", "n") == column(idle, "default.a", "_record") == [1, 3, 4]
 
 
+def change(path: pathlib.Path, old: str, new: str) -> None:
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new))
+
+
+def test_a_damaged_pin_or_erasure_changes_no_row_and_the_manual_mends_it(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    for name in "ab":
+        seal_each(idle, name, {"n": 1}, {"n": 2})
+    idle.ask("/v1/streams/a/pins?column=n&type=text", method="PUT")
+    until(lambda: column(idle, "default.a", "n") == ["1", "2"], "the pin is applied")
+    idle.run("stream", "erase", "b", "--yes", stdin=b"1")
+    until(lambda: column(idle, "default.b", "n") == [2], "the row is erased")
+    idle.kill()
+    pins, erasures = idle.place / "data/streams/a/stream.json", idle.place / "data/streams/b/erasures.json"
+    change(pins, '"n"', '"o"')
+    change(erasures, '"count":1', '"count":2')
+    idle.serve(*AT_ONCE)
+    for path in (pins, erasures):
+        said = f"{path.name} is damaged: it does not match its checksum"
+        until(lambda said=said: said in json.dumps(idle.ask("/v1/status")), said)
+    idle.kill()
+    pins.write_text('{"name":"a","pins":[]}')
+    erasures.unlink()
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 3})
+    assert (column(idle, "default.a", "n"), column(idle, "default.b", "n")) == (["1", "2", "3"], [2])
+
+
+def test_a_damaged_note_repeats_no_row(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1}, {"n": 1}, {"n": 1})
+    idle.kill()
+    (note,) = (path for path in idle.place.glob("data/store/default/a/timelines/*") if '"next":4' in path.read_text())
+    change(note, '"next":4', '"next":3')
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 2})
+    assert column(idle, "default.a", "n") == [1, 1, 1, 2]
+
+
 def test_a_file_with_a_flipped_byte_can_be_given_up(idle: Daemon) -> None:
     idle.serve(*AT_ONCE)
     seal_each(idle, "a", {"n": 1}, {"n": 2})
@@ -268,8 +308,9 @@ def test_a_busy_sealer_does_not_ask_its_bucket_at_each_append(idle: Daemon) -> N
         assert len(bucket.requests) < 25, bucket.requests
 
 
-def test_a_directory_with_epochs_of_the_first_format_opens_whole_and_goes_on(idle: Daemon) -> None:
-    shutil.copytree(FIXTURE, idle.place / "data")
+@pytest.mark.parametrize("fixture", ["epochs-1", "checksums"])
+def test_a_directory_with_epochs_of_each_format_opens_whole_and_goes_on(idle: Daemon, fixture: str) -> None:
+    shutil.copytree(FIXTURES / fixture, idle.place / "data")
     idle.serve(*AT_ONCE, "--grace", "1s")
     until(lambda: show(idle, "a")["erasing"] is None, "the erasure that had begun is finished")
     seal_each(idle, "a", {"n": 19})

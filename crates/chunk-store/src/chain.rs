@@ -114,6 +114,14 @@ impl ManifestChain {
         }
     }
 
+    /// Like [`ManifestChain::refresh`], and fails unless the last manifest is [intact](Self::is_intact). Readers get by
+    /// without the mark of the newest epoch, but no manifest can follow a missing one.
+    pub fn refresh_whole(&mut self) -> Result<(), Error> {
+        self.refresh()?;
+        let name = manifest_name(self.ledger.length);
+        if self.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or different")) }
+    }
+
     /// Returns false if the store has lost the last manifest that was read, or has another one there: it was removed
     /// or restored. The chain may grow by this.
     ///

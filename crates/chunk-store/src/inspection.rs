@@ -4,10 +4,12 @@ use std::collections::{BTreeSet, HashSet};
 
 use crate::chain::ManifestChain;
 use crate::entry::Entry;
+use crate::epoch::EPOCHS;
 use crate::error::Error;
 use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, manifest_name, sequence_of};
 use crate::origin::Origin;
 use crate::place::Created;
+use crate::salvage::Salvage;
 use crate::store::Store;
 
 /// An object of a store that is missing, or not as it was written.
@@ -78,7 +80,14 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     // The listing comes first, so that the chain has all listed manifests even while a sealer adds some.
     let names = store.place().list(MANIFESTS, "")?;
     let mut chain = ManifestChain::of(store);
-    let refreshed = chain.refresh();
+    let refreshed = chain.refresh_whole();
+    if matches!(&refreshed, Err(Error::Damaged { name, .. }) if name.starts_with(EPOCHS)) {
+        // Without the epoch, all that upkeep has removed would look lost.
+        problems.note(refreshed)?;
+        let salvage = problems.note(Salvage::of(store))?.unwrap_or_default();
+        let manifests = names.iter().filter_map(|name| sequence_of(name)).max().unwrap_or(0);
+        return Ok(Inspection { chain, manifests, chunks: salvage.chunks().cloned().collect() });
+    }
     let first_bad = chain.next_sequence();
     // What came before the present epoch may be gone.
     let first = chain.mark().max(1);

@@ -27,7 +27,7 @@
 mod background;
 mod chain;
 mod checkpoint;
-mod checksum;
+pub mod checksum;
 mod disk_place;
 mod entry;
 mod epoch;

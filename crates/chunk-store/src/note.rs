@@ -4,6 +4,7 @@ use bytes::Bytes;
 use rtrans::{Place, TransId};
 use serde::{Deserialize, Serialize};
 
+use crate::checksum;
 use crate::error::Error;
 use crate::history::History;
 use crate::manifest::Manifest;
@@ -42,12 +43,16 @@ impl Note {
     /// note.
     pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<Note>, Error> {
         let Some(bytes) = get(store, name)? else { return Ok(None) };
-        Ok(serde_json::from_slice(&bytes).ok().or_else(|| Note::of_name(name, chunk)))
+        Ok(Note::decode(&bytes).or_else(|| Note::of_name(name, chunk)))
     }
 
     /// Reads the note of an unknown chunk. `None` if an earlier version wrote it.
     pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<Note>, Error> {
-        Ok(get(store, name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+        Ok(get(store, name)?.and_then(|bytes| Note::decode(&bytes)))
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Note> {
+        serde_json::from_slice(&checksum::strip(TIMELINES, bytes).ok()?).ok()
     }
 
     /// Earlier versions wrote empty objects, whose names have the timeline.
@@ -73,7 +78,7 @@ impl Note {
         let name = if self.is_continuation { format!("{name}-continues-{}", self.next) } else { name };
         let mut bytes = serde_json::to_vec(self).expect("numbers and texts become JSON");
         bytes.push(b'\n');
-        store.place().put(&format!("{TIMELINES}/{name}"), bytes.into())?;
+        store.place().put(&format!("{TIMELINES}/{name}"), checksum::add(&bytes).into())?;
         Ok(name)
     }
 

@@ -1,6 +1,6 @@
 //! `Salvage`: the chunks that the remaining manifests of a broken chain name. An epoch can begin with them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use host::Clock;
 
@@ -94,14 +94,25 @@ impl Salvage {
         self.chunks.values().map(|(chunk, _)| chunk)
     }
 
-    /// Returns how many directories of chunks none of these manifests names. They may be dead, or have lost rows.
+    /// Returns the directories of chunks with blocks that none of these chunks has. Their rows have expired, or are lost.
     ///
     /// # Errors
     /// [`Error::Store`].
-    pub fn unnamed(&self, store: &Store) -> Result<usize, Error> {
-        let named: HashSet<&str> = self.chunks().map(|chunk| chunk.path.as_str()).collect();
-        let paths = store.place().folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}"));
-        Ok(paths.filter(|path| split_epoch(path).is_some() && !named.contains(path.as_str())).count())
+    pub fn unnamed(&self, store: &Store) -> Result<Vec<String>, Error> {
+        let ends: BTreeMap<u64, u64> =
+            self.chunks().map(|chunk| (chunk.first_block, chunk.last_block)).collect();
+        let lacks_blocks = |name: &String| {
+            let mut blocks = name.split('-').map_while(|number| number.parse::<u64>().ok());
+            let Some((mut next, last)) = blocks.next().zip(blocks.next()) else { return false };
+            while let Some((_, end)) =
+                ends.range(..=next).next_back().filter(|(_, end)| next <= last.min(**end))
+            {
+                next = end + 1;
+            }
+            next <= last
+        };
+        let names = store.place().folders(CHUNKS)?.into_iter().filter(lacks_blocks);
+        Ok(names.map(|name| format!("{CHUNKS}/{name}")).filter(|path| split_epoch(path).is_some()).collect())
     }
 
     /// Begins an epoch with these chunks, so that the store can be read again. Returns false if a writer was first.

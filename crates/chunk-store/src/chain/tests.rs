@@ -346,3 +346,29 @@ fn a_damaged_copy_that_looks_like_a_manifest_is_passed_over_and_written_again() 
         assert_eq!(store.place().get(&name, u64::MAX).unwrap(), whole, "copy {number}");
     }
 }
+
+#[test]
+fn an_inspection_names_a_damaged_epoch_or_mark_and_nothing_that_upkeep_has_removed() {
+    for (name, key) in [(crate::epoch::epoch_name(3), "first_mark"), (manifest_name(6), "dataset\":\"d")] {
+        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let mut chain = ManifestChain::of(&store);
+        for _ in 0..3 {
+            seal(&mut chain);
+            begin_and_remove(&mut chain, &[]);
+        }
+        replace_once(&store, &name, key, &format!("{key}x"));
+        let mut problems = crate::Problems::default();
+        assert_eq!(crate::inspect(&store, &mut problems).unwrap().chunks.len(), 3);
+        assert_eq!(problems.into_vec().into_iter().map(|problem| problem.name).collect::<Vec<_>>(), [name]);
+    }
+}
+
+#[test]
+fn a_salvage_names_only_directories_whose_rows_it_lacks() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    let [_, _, lost, _] = [(); 4].map(|()| seal(&mut chain));
+    store.place().put("chunks/0-19-0123456789abcdef/records.parquet", "merged".into()).unwrap();
+    store.place().remove(&manifest_name(lost.sequence)).unwrap();
+    assert_eq!(crate::Salvage::of(&store).unwrap().unnamed(&store).unwrap(), [lost.path]);
+}

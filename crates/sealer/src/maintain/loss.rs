@@ -30,13 +30,15 @@ impl Loss {
     /// [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
-        match read_whole(&mut chain) {
+        match chain.refresh_whole() {
             Err(broken @ Error::Damaged { .. }) => {
                 let salvage = Salvage::of(store)?;
-                let why = match salvage.unnamed(store)? {
-                    0 => broken.to_string(),
-                    count => format!(
-                        "{broken}; no manifest that is left names {count} of the directories in chunks/, and upkeep removes these after the grace"
+                let unnamed = salvage.unnamed(store)?;
+                let why = match unnamed.first() {
+                    None => broken.to_string(),
+                    Some(first) => format!(
+                        "{broken}; no manifest that is left has the rows in {} of the directories, such as {first}, and upkeep removes these after the grace",
+                        unnamed.len()
                     ),
                 };
                 Ok(Loss { broken_chain: Some(why), ..Loss::among(store, salvage.chunks().collect())? })
@@ -88,7 +90,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     }
     for _ in 0..RACES_MAX {
         let mut chain = ManifestChain::of(store);
-        match read_whole(&mut chain) {
+        match chain.refresh_whole() {
             Err(Error::Damaged { .. }) if loss.broken_chain.is_some() => {
                 Salvage::of(store)?.begin_epoch(store, clock)?;
                 continue;
@@ -103,11 +105,4 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     }
     let what = format!("accepting the loss was given up: other writers were first {RACES_MAX} times");
     Err(Error::Store { what, is_transient: true })
-}
-
-/// Reads a chain. Readers get by without the mark of the newest epoch, but no manifest can follow a missing one.
-fn read_whole(chain: &mut ManifestChain) -> Result<(), Error> {
-    chain.refresh()?;
-    let name = format!("manifests/{:020}.json", chain.next_sequence() - 1);
-    if chain.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or different")) }
 }

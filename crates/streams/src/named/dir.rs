@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chunk_store::checksum;
 use host::{DirLock, Disk, LockError, Space, if_there};
 use rtrans::{Log, Options};
 use sealer::Pin;
@@ -53,6 +54,14 @@ pub(crate) struct Description {
     pub(crate) name: String,
     /// The pins that were asked for here. The table has them as soon as its sealer has applied them.
     pub(crate) pins: Vec<Pin>,
+}
+
+/// The unfinished erasures of a stream. Only the first form has room for a checksum.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Erasures<T> {
+    Keyed { requests: T },
+    Bare(T),
 }
 
 /// The directory, which no other process can have meanwhile.
@@ -138,15 +147,20 @@ impl StreamsDir {
     }
 
     pub(crate) fn describe(&self, table: &str, description: &Description) -> Result<(), Error> {
-        self.write(&Path::new(STREAMS).join(table).join(DESCRIPTION), description)
+        self.write_checked(&Path::new(STREAMS).join(table).join(DESCRIPTION), description)
     }
 
     pub(crate) fn erasures<T: DeserializeOwned>(&self, table: &str) -> Result<Vec<T>, Error> {
-        Ok(read(&self.disk, &Path::new(STREAMS).join(table).join(ERASURES))?.unwrap_or_default())
+        let advice = "; remove that file, and ask again for the erasures that were not finished";
+        let stored = read_or_advise(&self.disk, &Path::new(STREAMS).join(table).join(ERASURES), advice)?;
+        Ok(stored.map_or_else(Vec::new, |(Erasures::Keyed { requests } | Erasures::Bare(requests))| requests))
     }
 
     pub(crate) fn save_erasures(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
-        self.write(&Path::new(STREAMS).join(table).join(ERASURES), &erasures)
+        self.write_checked(
+            &Path::new(STREAMS).join(table).join(ERASURES),
+            &Erasures::Keyed { requests: erasures },
+        )
     }
 
     pub(crate) fn groups(&self) -> Result<BTreeMap<String, u64>, Error> {
@@ -183,13 +197,27 @@ impl StreamsDir {
         Ok(entries.filter_map(|entry| entry.name.into_string().ok()).collect())
     }
 
+    /// Writes an object with a checksum, because a damaged pin or record number would change the table.
+    fn write_checked(&self, path: &Path, value: &impl Serialize) -> Result<(), Error> {
+        Ok(self
+            .disk
+            .publish_file(path, &checksum::add(&serde_json::to_vec(value).map_err(io::Error::other)?))?)
+    }
+
     fn write(&self, path: &Path, value: &impl Serialize) -> Result<(), Error> {
         Ok(self.disk.publish_file(path, &serde_json::to_vec(value).map_err(io::Error::other)?)?)
     }
 }
 
 fn read<T: DeserializeOwned>(disk: &Disk, path: &Path) -> Result<Option<T>, Error> {
+    read_or_advise(disk, path, "")
+}
+
+fn read_or_advise<T: DeserializeOwned>(disk: &Disk, path: &Path, advice: &str) -> Result<Option<T>, Error> {
     let Some(file) = if_there(disk.open_file(path))? else { return Ok(None) };
-    let damaged = |error| Error::Disk(format!("{} is damaged: {error}", disk.root().join(path).display()));
-    serde_json::from_slice(&file.read_all(FILE_BYTES_MAX)?).map(Some).map_err(damaged)
+    let damaged =
+        |why: &str| Error::Disk(format!("{} is damaged: {why}{advice}", disk.root().join(path).display()));
+    let bytes = file.read_all(FILE_BYTES_MAX)?;
+    let bytes = checksum::strip("", &bytes).map_err(|_| damaged("it does not match its checksum"))?;
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| damaged(&error.to_string()))
 }
