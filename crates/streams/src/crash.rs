@@ -13,15 +13,24 @@ pub fn unless_crashed<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T
     })
 }
 
+/// Runs a step that notes its own failures. Returns an error only if it panics.
+pub(crate) fn crash_of(step: impl FnOnce()) -> Option<crate::Error> {
+    catch_unwind(AssertUnwindSafe(step)).err().map(|_| crate::Error::Interrupted)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::{Duration, SystemTime};
 
-    use host::Clock;
     use host::sim::SimDisk;
+    use host::{Clock, TimeSource};
     use sealer::{Error, Plan, Scratch, Store, Upkeep};
 
-    use crate::{Concern, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings};
+    use crate::{
+        Change, Concern, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings,
+    };
 
     #[derive(Debug)]
     struct Crashing;
@@ -55,6 +64,39 @@ mod tests {
         turn(&stream.outputs()[0]);
         let crashes = stream.health().into_iter().filter(|condition| condition.what.contains("has crashed"));
         crashes.map(|condition| condition.concern).collect()
+    }
+
+    #[derive(Debug, Default)]
+    struct CrashingClock(AtomicBool);
+
+    impl TimeSource for CrashingClock {
+        fn monotonic(&self) -> Duration {
+            assert!(!self.0.load(Ordering::Relaxed), "a bug");
+            Duration::ZERO
+        }
+
+        fn wall(&self) -> SystemTime {
+            SystemTime::UNIX_EPOCH + self.monotonic()
+        }
+    }
+
+    #[test]
+    fn work_on_a_log_that_crashes_is_a_condition_until_it_succeeds() {
+        let trim: fn(&Stream) = |stream| stream.take_trim(Change::Retain);
+        for (turn, concern) in [(trim, Concern::LogNotTrimmed), (Stream::take_look, Concern::LogFailed)] {
+            let (disk, time) = (SimDisk::new(1).disk(), Arc::new(CrashingClock::default()));
+            drop(rtrans::Log::open_on(&disk, &Clock::system(), rtrans::Options::default()).unwrap());
+            let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
+            let clock = Clock::custom(Arc::<CrashingClock>::clone(&time));
+            let stream = Stream::new(Home::Simulated(disk), &scratch, &clock);
+            let concerns = || stream.health().iter().map(|condition| condition.concern).collect::<Vec<_>>();
+            time.0.store(true, Ordering::Relaxed);
+            turn(&stream);
+            time.0.store(false, Ordering::Relaxed);
+            assert_eq!(concerns(), [concern]);
+            turn(&stream);
+            assert_eq!(concerns(), []);
+        }
     }
 
     #[test]

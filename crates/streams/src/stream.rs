@@ -12,6 +12,7 @@ use sealer::Scratch;
 
 use crate::change::{Change, Changed};
 use crate::condition::{Concern, Condition};
+use crate::crash::crash_of;
 use crate::error::{Error, blocking};
 use crate::log::group_name::expect_no_topic;
 use crate::log::home::Home;
@@ -328,6 +329,26 @@ impl Stream {
         let conditions = watch::look(&self.0.log, &keep, &self.0.progress);
         let mut watched = locked(&self.0.watched);
         (watched.conditions, watched.since) = (conditions, None);
+    }
+
+    /// Like [`Stream::look`], and notes a crash as a condition.
+    pub(crate) fn take_look(&self) {
+        if let Some(crash) = crash_of(|| self.look()) {
+            let what = format!("{} cannot be checked: {crash}", self.home().called());
+            let mut watched = locked(&self.0.watched);
+            (watched.conditions, watched.since) = (vec![Concern::LogFailed.because(what)], None);
+        }
+    }
+
+    /// Removes old records for a timer. The stream's health reports a crash, and rules that cannot be applied.
+    pub(crate) fn take_trim(&self, trim: Change) {
+        if let Some(crash) = crash_of(|| drop(self.change_and_wait(trim))) {
+            self.note_not_trimmed(crash);
+        }
+    }
+
+    pub(crate) fn note_not_trimmed(&self, why: Error) {
+        locked(&self.0.watched).not_trimmed = Some(why);
     }
 
     /// Returns what needs care, as far as the last looks have shown it. It waits for nothing, so it also answers

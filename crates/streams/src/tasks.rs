@@ -9,6 +9,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::change::Change;
+use crate::error::Error;
 use crate::log::keep::Keep;
 use crate::output::{Output, Sealing, Turn};
 use crate::stream::Stream;
@@ -53,14 +54,16 @@ pub(crate) async fn step<S: Clone + Send + 'static, T: Send + 'static>(
 pub(crate) async fn tend_log(stream: Stream) {
     let look = async {
         loop {
-            step(&stream, Stream::look).await;
+            step(&stream, Stream::take_look).await;
             sleep(LOG_EVERY).await;
         }
     };
     let retain = async {
         loop {
-            // The stream's health reports a failure.
-            drop(stream.change(Change::Retain).await);
+            // The change notes every other failure itself.
+            if let Err(crash @ Error::Interrupted) = stream.change(Change::Retain).await {
+                stream.note_not_trimmed(crash);
+            }
             sleep(Keep::EVERY).await;
         }
     };

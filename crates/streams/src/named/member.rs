@@ -142,7 +142,7 @@ impl NamedStream {
         let before = next.get().saturating_sub(sealed_and_kept);
         if last.is_some() && self.stream.reader().is_ok_and(|log| log.first_id().get() < before) {
             let trim = Trim { before: Some(before), seen_by_all: true, ..Trim::default() };
-            let _tried_again_and_reported_by_the_log = self.stream.change_and_wait(Change::Trim(trim));
+            self.stream.take_trim(Change::Trim(trim));
         }
     }
 

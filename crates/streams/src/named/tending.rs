@@ -76,11 +76,10 @@ async fn tend_log(named: &Arc<NamedStream>, turns: &Turns) {
         retained_at = if is_due { Some(Instant::now()) } else { retained_at };
         let work = move |named: &NamedStream| {
             let early = Change::Trim(Trim { seen_by_all: true, ..Trim::default() });
-            // The stream's health reports a failure.
             for change in is_due.then_some(Change::Retain).into_iter().chain(is_short.then_some(early)) {
-                drop(named.stream().change_and_wait(change));
+                named.stream().take_trim(change);
             }
-            named.stream().look();
+            named.stream().take_look();
         };
         step(named, &turns.logs, work).await;
         sleep(LOG_EVERY[0]).await;
