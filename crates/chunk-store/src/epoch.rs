@@ -80,7 +80,7 @@ impl Epoch {
         if bytes.is_empty() {
             return Err(Error::damaged(
                 epoch_name(number + 1),
-                "it is missing, and the epoch before is over",
+                format!("it is missing, although {HINT} or the empty epoch before it says that it has begun"),
             ));
         }
         Epoch::decode(number, &bytes).map(Some)

@@ -7,6 +7,7 @@ use crate::entry::Entry;
 use crate::epoch::EPOCHS;
 use crate::error::Error;
 use crate::manifest::{MANIFEST_BYTES_MAX, MANIFESTS, Manifest, manifest_name, sequence_of};
+use crate::note::Note;
 use crate::origin::Origin;
 use crate::place::Created;
 use crate::salvage::Salvage;
@@ -121,6 +122,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
     }
     if problems.note(refreshed)?.is_some() {
         problems.note(Origin::of(&mut chain).and_then(|origin| origin.expect_whole()))?;
+        problems.note(chain.head().map_or(Ok(()), |head| Note::expect_intact(store, head)))?;
     }
     let replaced: HashSet<&String> = later.iter().flat_map(|chunk| &chunk.replaces).collect();
     let chunks = chain.live().into_iter().chain(&later).filter(|chunk| !replaced.contains(&chunk.chunk));

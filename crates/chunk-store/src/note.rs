@@ -51,6 +51,19 @@ impl Note {
         Ok(get(store, name)?.and_then(|bytes| Note::decode(&bytes)))
     }
 
+    /// Returns [`Error::Damaged`] if a note of this chunk does not match its checksum. Readers pass over its content.
+    pub(crate) fn expect_intact(store: &Store, chunk: &Manifest) -> Result<(), Error> {
+        for name in
+            store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
+        {
+            if get(store, name)?.is_some_and(|bytes| checksum::strip(TIMELINES, &bytes).is_err()) {
+                let what = "it does not match its checksum; no row is lost by that, and the next chunk gets a new note";
+                return Err(Error::damaged(format!("{TIMELINES}/{name}"), what));
+            }
+        }
+        Ok(())
+    }
+
     fn decode(bytes: &[u8]) -> Option<Note> {
         serde_json::from_slice(&checksum::strip(TIMELINES, bytes).ok()?).ok()
     }
