@@ -244,15 +244,39 @@ def test_a_damaged_pin_or_erasure_changes_no_row_and_the_manual_mends_it(idle: D
     assert (column(idle, "default.a", "n"), column(idle, "default.b", "n")) == (["1", "2", "3"], [2])
 
 
-def test_a_damaged_note_repeats_no_row(idle: Daemon) -> None:
+@pytest.mark.parametrize("lost", range(3))
+def test_a_lost_manifest_of_a_pin_costs_no_value(idle: Daemon, lost: int) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1})
+    store = idle.place / "data/store/default/a"
+    until(lambda: (store / "epochs/recent").exists(), "an epoch has begun")
+    seal_each(idle, "a", {"n": 2}, {"n": 3})
+    idle.ask("/v1/streams/a/pins?column=n&type=text", method="PUT")
+    until(lambda: column(idle, "default.a", "n") == ["1", "2", "3"], "the pin is applied")
+    idle.kill()
+    of_pin = [path for path in sorted(store.glob("manifests/0*")) if "_shape-2.json" in path.read_text()]
+    change(of_pin[lost], '"rows":1', '"rows":3')
+    # A copy of the store has no sealer, so it shows what a reader gets before the rows are made again.
+    copy = shutil.copytree(store, idle.place / "copy").as_uri()
+    idle.run("store", "accept-loss", copy, "--yes")
+    assert "before and after a pin" in idle.run("store", "iceberg", copy, code=6).stderr
+    idle.serve(*AT_ONCE)
+    assert "accepted" in idle.run("stream", "accept-loss", "a", "--yes").stdout
+    assert column(idle, "default.a", "n") == ["1", "2", "3"]
+
+
+def test_a_damaged_note_is_named_and_repeats_no_row(idle: Daemon) -> None:
     idle.serve(*AT_ONCE)
     seal_each(idle, "a", {"n": 1}, {"n": 1}, {"n": 1})
     idle.kill()
     (note,) = (path for path in idle.place.glob("data/store/default/a/timelines/*") if '"next":4' in path.read_text())
     change(note, '"next":4', '"next":3')
+    check = ("store", "check", note.parents[1].as_uri())
+    assert note.name in idle.run(*check, code=5).stderr
     idle.serve(*AT_ONCE)
     seal_each(idle, "a", {"n": 2})
     assert column(idle, "default.a", "n") == [1, 1, 1, 2]
+    idle.run(*check)
 
 
 def test_a_file_with_a_flipped_byte_can_be_given_up(idle: Daemon) -> None:

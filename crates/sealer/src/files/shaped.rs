@@ -142,22 +142,40 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 
 /// Returns the chunks that make up the table. They are the live ones, except while a pin is applied: that replaces
 /// them from the first to the last, and until it has reached the last one, the table has the chunks that it replaced.
-pub(crate) fn shown_chunks(chain: &ManifestChain) -> Vec<&Manifest> {
+///
+/// # Errors
+/// If the table [is torn](is_torn).
+pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
+    let present = chain.last_live().and_then(generation);
+    let shown = if is_pin_under_way(chain) { before_pin(chain) } else { Some(chain.live()) };
+    shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == present)).ok_or_else(|| {
+        let what = "a loss has left chunks from before and after a pin, and the table's sealer has to make their rows again";
+        Error::Store { what: what.to_owned(), is_transient: true }
+    })
+}
+
+/// Returns whether no generation has all rows. That happens when a loss is accepted that has hit a pin's manifest, or
+/// has interrupted a pin. An engine would then miss rows, or read a pinned column as null.
+pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
+    shown_chunks(chain).is_err()
+}
+
+/// Returns the chunks as they were before the pin that is under way. `None` if the chain lacks one of them.
+fn before_pin(chain: &ManifestChain) -> Option<Vec<&Manifest>> {
     let (mut ahead, present) = (chain.live(), chain.last_live().and_then(generation));
-    if !is_pin_under_way(chain) {
-        return ahead;
-    }
     // If a chunk was published twice, the first counts, so that the search only leads back.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
     let mut shown = Vec::new();
     while let Some(chunk) = ahead.pop() {
         if generation(chunk) > present && !chunk.replaces.is_empty() {
-            ahead.extend(chunk.replaces.iter().filter_map(|id| by_id.get(id).copied()));
+            for id in &chunk.replaces {
+                ahead.push(by_id.get(id)?);
+            }
         } else {
             shown.push(chunk);
         }
     }
     shown.sort_by_key(|chunk| chunk.first_transid);
-    shown
+    Some(shown)
 }

@@ -178,7 +178,7 @@ impl SealedTables {
             let known = known.map_or_else(|| FieldIds::checked(chain), Ok)?;
             let field_ids =
                 self.field_ids.insert(known.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
-            let chunks = shown_chunks(chain);
+            let chunks = shown_chunks(chain)?;
             let summary = |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.known = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),

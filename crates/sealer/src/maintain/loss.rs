@@ -4,7 +4,7 @@ use chunk_store::{Error, Manifest, ManifestChain, Salvage, Store};
 use host::Clock;
 
 use crate::files::parquet_file::footer;
-use crate::files::shaped::Shaped;
+use crate::files::shaped::{Shaped, is_torn};
 use crate::iceberg::static_files::renew_iceberg;
 use crate::seal::publishing::RACES_MAX;
 
@@ -100,7 +100,11 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
         let still_live = loss.chunks.iter().map(|(chunk, _)| chunk).filter(|chunk| chain.is_live(chunk));
         let drops: Vec<String> = still_live.map(|chunk| chunk.chunk.clone()).collect();
         if drops.is_empty() || chain.begin_epoch(drops, clock)? {
-            return renew_iceberg(store, chain.mark()).map(|_| loss);
+            // A torn table has no description until its sealer has run. Upkeep renews it then.
+            if !is_torn(&chain) {
+                renew_iceberg(store, chain.mark())?;
+            }
+            return Ok(loss);
         }
     }
     let what = format!("accepting the loss was given up: other writers were first {RACES_MAX} times");

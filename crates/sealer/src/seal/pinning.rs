@@ -11,13 +11,17 @@ use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use rtrans::RecordRef;
 
 use crate::files::front::Front;
-use crate::files::shaped::{Shaped, generation};
+use crate::files::shaped::{Shaped, generation, is_torn};
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 
-/// Gives the table each pin of the plan that it lacks. Pins that only the table has stay.
+/// Gives the table each pin of the plan that it lacks. Pins that only the table has stay. A [torn](is_torn) table
+/// is made whole first.
 pub(crate) fn apply_pins(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
+    if is_torn(chain) {
+        take_back_pin(plan, chain)?;
+    }
     let pins = plan.pins();
     for _ in 0..RACES_MAX {
         let Some(last) = chain.last_live().filter(|_| !pins.is_empty()).cloned() else { return Ok(()) };

@@ -191,7 +191,11 @@ impl NamedStream {
             self.doubt_erasures();
         }
         self.configured.notify_one();
-        self.output.refresh()?;
+        if self.output.refresh().is_err() {
+            // If the loss has hit a pin, a sealer has to make the rows again.
+            self.output.seal()?;
+            self.output.refresh()?;
+        }
         self.output.look();
         Ok(loss)
     }
