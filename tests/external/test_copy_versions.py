@@ -78,6 +78,22 @@ def test_a_paused_query_keeps_its_parquet_file(copy: Copy) -> None:
     until(lambda: copy.ask("/b/same", "HEAD")[2]["Content-Length"] == str(len(new)), "the new version is shown")
 
 
+def test_a_length_from_a_list_keeps_its_bytes_if_the_object_is_being_read(copy: Copy) -> None:
+    """DataFusion takes the length of a file from a list, and asks for the bytes up to there."""
+    keys, (first, listed, last) = ["read", "unread"], (parquet(version, rows=2_000 + version, group=3_000) for version in range(3))
+    for key in keys:
+        copy.bucket.put(key, first, age=0)
+    copy.serve()
+    assert copy.ask("/b/read")[1] == first
+    for key in keys:
+        copy.bucket.put(key, listed, age=0)
+    assert (copy.listed(""), copy.bucket.count("GET", "unread")) == (keys, 0)
+    for key in keys:
+        copy.bucket.put(key, last, age=0)
+    time.sleep(FRESH)
+    assert [copy.part(key, f"0-{len(listed) - 1}")[1] for key in keys] == [listed, last[: len(listed)]]
+
+
 def test_the_same_bytes_get_their_new_date_and_headers(copy: Copy) -> None:
     copy.bucket.put("_SUCCESS", b"done", age=86_400, x_amz_meta_day="monday")
     copy.serve()

@@ -198,6 +198,8 @@ def test_a_query_that_begins_gets_what_the_bucket_has(binary, moto, place, dice)
     write(0)
     serving = Serving(Hold(binary, place / "data"), moto, "--bucket", "fresh")
     engines, stop = Engines(serving.address), threading.Event()
+    # A list downloads nothing that nobody reads, so the first version could be lost between a list and the first read.
+    assert engines.ask("datafusion", "fresh/new", "a") == (20_000, 0)
 
     def query(name, dice):
         while not stop.is_set():
