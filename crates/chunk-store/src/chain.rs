@@ -49,8 +49,9 @@ pub struct ManifestChain {
     pub(crate) ledger: Ledger,
     /// The epoch whose object the ledger began with, or 0.
     base: u64,
-    /// How many refreshes there were since the names were last listed.
-    refreshes: usize,
+    /// How many refreshes there were since the names were last listed. `None` until a listing has shown no hole after
+    /// the last manifest. So a hole is reported for as long as it is there, and nothing is written into it.
+    refreshes: Option<usize>,
     /// How many manifests, from the first one on, are in checkpoints.
     covered: u64,
 }
@@ -66,7 +67,13 @@ impl ManifestChain {
 
     /// Returns the chain of a store. Nothing is read yet.
     pub fn of(store: &Store) -> ManifestChain {
-        ManifestChain { store: store.clone(), ledger: Ledger::default(), base: 0, refreshes: 0, covered: 0 }
+        ManifestChain {
+            store: store.clone(),
+            ledger: Ledger::default(),
+            base: 0,
+            refreshes: None,
+            covered: 0,
+        }
     }
 
     /// The store.
@@ -91,27 +98,33 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::next_after`]. Manifests that were read before the error stay in the chain.
     pub fn refresh(&mut self) -> Result<(), Error> {
+        match self.read_new() {
+            // An accepted loss begins an epoch beyond the damage, and only the hint may lead there.
+            Err(Error::Damaged { .. }) if self.load_recent()? => self.read_new(),
+            read => read,
+        }
+    }
+
+    fn read_new(&mut self) -> Result<(), Error> {
         // The next manifest's name is known, and requesting it costs a tenth of a listing. Only a listing
         // finds gaps.
         if self.ledger.length == 0 { self.begin() } else { self.read_on() }?;
-        self.refreshes += 1;
-        let is_known = self.refreshes > 1 && self.last().is_some();
-        if is_known && self.refreshes < LISTED_EVERY + self.manifests().len() / 16 {
+        let listed_at = self.last().map_or(0, |_| LISTED_EVERY + self.manifests().len() / 16);
+        self.refreshes = self.refreshes.map(|count| count + 1).filter(|count| *count < listed_at);
+        if self.refreshes.is_some() {
             return Ok(());
         }
-        self.refreshes = 1;
         let after = self.last().map_or_else(String::new, |_| format!("{:020}.json", self.ledger.length));
         let names = self.store.place().list(MANIFESTS, &after)?;
         // Some stores cut a listing short in a way that the client does not notice.
         self.read_on()?;
         let next = self.next_sequence();
-        match names.iter().filter_map(|name| sequence_of(name)).find(|sequence| *sequence > next) {
-            Some(later) => Err(Error::damaged(
-                manifest_name(next),
-                format!("it is missing, and {} is there", manifest_name(later)),
-            )),
-            None => Ok(()),
+        if let Some(later) = names.iter().filter_map(|name| sequence_of(name)).find(|later| *later > next) {
+            let what = format!("it is missing, and {} is there", manifest_name(later));
+            return Err(Error::damaged(manifest_name(next), what));
         }
+        self.refreshes = Some(1);
+        Ok(())
     }
 
     /// Like [`ManifestChain::refresh`], and fails unless the last manifest is [intact](Self::is_intact). Readers get by
@@ -160,7 +173,8 @@ impl ManifestChain {
     /// 2. It has the next sequence number, the digest of the last manifest, and the same dataset and version.
     /// 3. A sealed chunk begins with the record after the last sealed one, and with a later block.
     /// 4. A compaction replaces live chunks that follow each other, and has exactly their records and blocks.
-    /// 5. The manifest before it is still in the store. No reader would get past a hole.
+    /// 5. The manifest before it is still in the store, and the last listing has shown no later one. No reader would
+    ///    get past a hole, and a manifest in the place of a lost one would cut off all that follow.
     /// 6. Its directory is one of the present epoch. A directory of an earlier one may be removed at any time.
     ///
     /// The write succeeds only if no manifest was added since, so the rules still hold when it does.
@@ -218,7 +232,7 @@ impl ManifestChain {
         let (sequence, bytes) = (entry.sequence(), entry.encode());
         let (name, digest) = (manifest_name(sequence), digest_of(&bytes));
         assert_eq!(Entry::decode(&name, &bytes)?, *entry, "a manifest decodes to itself");
-        if sequence > self.next_sequence() {
+        if sequence > self.next_sequence() || self.refreshes.is_none() {
             self.refresh()?;
         }
         if sequence >= self.next_sequence() {
@@ -261,9 +275,7 @@ impl ManifestChain {
 
     /// Begins with the newest epoch, or else with the checkpoints, and reads on.
     fn begin(&mut self) -> Result<(), Error> {
-        if let Some(recent) = Epoch::hint(&self.store)?
-            && self.load_after(recent - 1)?
-        {
+        if self.load_recent()? {
             return self.read_on();
         }
         self.read_checkpoints()?;
@@ -291,6 +303,12 @@ impl ManifestChain {
         // A backup may have marks whose objects were written after it had copied `epochs/`.
         Ok(self.load_after(self.base)?
             || (self.epoch() > self.base + 1 && self.load_after(self.epoch() - 1)?))
+    }
+
+    /// Begins anew with the newest epoch, if the hint names a later one than the chain began with. Returns whether it did.
+    fn load_recent(&mut self) -> Result<bool, Error> {
+        let recent = Epoch::hint(&self.store)?.filter(|recent| *recent > self.base);
+        recent.map_or(Ok(false), |recent| self.load_after(recent - 1))
     }
 
     /// Begins anew with the newest epoch, if there is a later one than this. Returns whether there was.

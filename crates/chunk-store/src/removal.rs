@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use crate::epoch::{Epoch, epoch_name};
+use crate::epoch::{EPOCHS, Epoch, epoch_name};
 use crate::error::Error;
 use crate::manifest::{CHUNKS, MANIFESTS, manifest_name, sequence_of, split_epoch};
 use crate::store::Store;
@@ -41,18 +41,30 @@ impl Epoch {
         {
             place.remove(&manifest_name(sequence))?;
         }
-        let mut first_full = self.number;
-        while first_full > 1 && is_full(store, first_full - 1)? {
-            first_full -= 1;
-        }
         // The oldest comes first, so that the next try finds those that a crash has left.
-        (first_full..self.number).try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
+        let full = full_before(store, self.number)?;
+        full.into_iter().rev().try_for_each(|number| place.put(&epoch_name(number), Bytes::new()))
     }
 }
 
-fn is_full(store: &Store, number: u64) -> Result<bool, Error> {
-    match store.place().get(&epoch_name(number), 0) {
-        Err(Error::Damaged { .. }) => Ok(true),
-        read => Ok(read?.is_some_and(|bytes| !bytes.is_empty())),
+/// Returns the earlier epochs whose objects are not empty yet, the newest first. Their summaries have values of rows,
+/// so a lost object must not hide those before it.
+fn full_before(store: &Store, epoch: u64) -> Result<Vec<u64>, Error> {
+    let (mut full, mut number) = (Vec::new(), epoch.saturating_sub(1));
+    while number > 0 {
+        match store.place().get(&epoch_name(number), 0) {
+            Ok(Some(bytes)) if bytes.is_empty() => break,
+            Ok(Some(_)) | Err(Error::Damaged { .. }) => {
+                full.push(number);
+                number -= 1;
+            }
+            Ok(None) => {
+                let names = store.place().list(EPOCHS, "")?;
+                let listed = names.iter().filter_map(|name| sequence_of(name));
+                number = listed.filter(|earlier| *earlier < number).max().unwrap_or(0);
+            }
+            Err(error) => return Err(error),
+        }
     }
+    Ok(full)
 }

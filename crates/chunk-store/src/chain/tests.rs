@@ -1,7 +1,7 @@
 //! Tests of the chain, on a store in memory.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -15,6 +15,8 @@ use crate::place::Place;
 struct Counted {
     objects: Mutex<BTreeMap<String, Bytes>>,
     requests: AtomicUsize,
+    /// Whether the next listing fails.
+    fails_to_list: AtomicBool,
 }
 
 impl Counted {
@@ -42,6 +44,9 @@ impl Place for Counted {
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, Error> {
+        if self.fails_to_list.swap(false, Ordering::Relaxed) {
+            return Err(Error::Store { what: "busy".to_owned(), is_transient: true });
+        }
         let names = self.asked();
         let names = names.keys().filter_map(|name| name.strip_prefix(directory)?.strip_prefix('/'));
         Ok(names.filter(|name| *name > after).map(str::to_owned).collect())
@@ -253,7 +258,7 @@ fn a_new_reader_needs_as_few_requests_after_many_epochs_and_the_head_outlives_it
     assert_eq!(place.list(MANIFESTS, "").unwrap().len(), 3, "those up to the first mark, and the last mark");
     let (mut stalled, before) = (stalled.unwrap(), place.requests.load(Ordering::Relaxed));
     stalled.refresh().unwrap();
-    assert_eq!((stalled.head(), place.requests.load(Ordering::Relaxed) - before), (chain.head(), 10));
+    assert_eq!((stalled.head(), place.requests.load(Ordering::Relaxed) - before), (chain.head(), 7));
     place.remove("epochs/recent").unwrap();
     let mut without_hint = ManifestChain::of(&store);
     without_hint.refresh().unwrap();
@@ -371,4 +376,69 @@ fn a_salvage_names_only_directories_whose_rows_it_lacks() {
     store.place().put("chunks/0-19-0123456789abcdef/records.parquet", "merged".into()).unwrap();
     store.place().remove(&manifest_name(lost.sequence)).unwrap();
     assert_eq!(crate::Salvage::of(&store).unwrap().unnamed(&store).unwrap(), [lost.path]);
+}
+
+#[test]
+fn a_hole_is_reported_until_it_is_mended_and_nothing_is_written_into_it() {
+    for fails_to_list in [false, true] {
+        let place = Arc::new(Counted::default());
+        let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
+        let mut chain = ManifestChain::of(&store);
+        let [_, lost, last] = [(); 3].map(|()| seal(&mut chain));
+        place.remove(&manifest_name(lost.sequence)).unwrap();
+        place.fails_to_list.store(fails_to_list, Ordering::Relaxed);
+        let mut late = ManifestChain::of(&store);
+        late.refresh().unwrap_err();
+        let tries = [
+            late.clone().refresh(),
+            late.clone().publish(&upload(&late)).map(drop),
+            late.clone().begin_epoch(Vec::new(), &Clock::system()).map(drop),
+        ];
+        for tried in tries {
+            assert!(
+                matches!(tried, Err(Error::Damaged { name, .. }) if name == manifest_name(lost.sequence))
+            );
+        }
+        assert_eq!(store.manifest(lost.sequence).unwrap(), None);
+        place.put(&manifest_name(lost.sequence), lost.encode().into()).unwrap();
+        late.refresh().unwrap();
+        assert_eq!(late.head(), Some(&last));
+    }
+}
+
+#[test]
+fn a_reader_that_stands_before_damage_goes_on_when_the_loss_is_accepted() {
+    for (epochs, is_removed) in [(0, true), (0, false), (2, true), (2, false)] {
+        let store = Store::of("memory://", Arc::new(Counted::default()));
+        let mut chain = ManifestChain::of(&store);
+        let mut lost = seal(&mut chain);
+        for epoch in 0..2 {
+            lost = seal(&mut chain);
+            if epoch < epochs {
+                assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
+            }
+        }
+        let (last, name) = (seal(&mut chain), manifest_name(lost.sequence));
+        store.place().remove(&crate::epoch::epoch_name(2)).unwrap();
+        if is_removed { store.place().remove(&name) } else { store.place().put(&name, "{".into()) }.unwrap();
+        let mut reader = ManifestChain::of(&store);
+        reader.refresh().unwrap_err();
+        assert!(crate::Salvage::of(&store).unwrap().begin_epoch(&store, &Clock::system()).unwrap());
+        reader.refresh().unwrap();
+        assert_eq!((reader.live().len(), reader.head()), (3, Some(&last)), "{epochs} epochs, {is_removed}");
+    }
+}
+
+#[test]
+fn a_lost_epoch_does_not_keep_earlier_ones_from_being_emptied() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    let mut chain = ManifestChain::of(&store);
+    for _ in 0..4 {
+        seal(&mut chain);
+        assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
+    }
+    store.place().remove(&crate::epoch::epoch_name(3)).unwrap();
+    begin_and_remove(&mut chain, &[]);
+    let is_full = |number| Epoch::read(&store, number).unwrap().is_some();
+    assert_eq!([1, 2, 4, 5].map(is_full), [false, false, false, true]);
 }
