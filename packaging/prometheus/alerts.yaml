@@ -107,7 +107,7 @@ groups:
         expr: loghold_stream_condition{code="files_missing"} > 0 or on (job, instance) loghold_condition{code="files_missing"} > 0
         for: 1m
         labels: {severity: page}
-        annotations: {code: files_missing, summary: "Files of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} are missing in the store"}
+        annotations: {code: files_missing, summary: "Files of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} are missing in the store, or damaged"}
       - alert: LogholdUpkeepFailing
         expr: loghold_stream_condition{code="upkeep_failing"} > 0 or on (job, instance) loghold_condition{code="upkeep_failing"} > 0
         for: 15m

@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import sys
 import typing
+import urllib.error
+import urllib.request
 
 import pyarrow.parquet
 import pytest
@@ -215,6 +217,60 @@ def test_a_loss_of_metadata_keeps_the_rows_and_brings_no_erased_one_back(idle: D
     assert column(idle, "default.a", "n") == column(idle, "default.a", "_record") == [1, 3, 4]
 
 
+def of_catalog(daemon: Daemon, path: str) -> tuple[int, str]:
+    """Returns the status and the body of an answer about the tables of the namespace."""
+    try:
+        with urllib.request.urlopen(f"{daemon.ask('/v1/streams')['engines']}/v1/namespaces/default/tables{path}") as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as refusal:
+        with refusal:
+            return refusal.status, refusal.read().decode()
+
+
+def test_nothing_takes_the_place_of_a_lost_manifest_and_the_running_daemon_accepts_the_loss(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1}, {"n": 2}, {"n": 3})
+    for record in (b"1", b"2"):
+        idle.run("stream", "erase", "a", "--yes", stdin=record)
+        until(lambda: show(idle, "a")["erasing"]["in_table"] == 0, "the row is erased")
+    idle.kill()
+    store = idle.place / "data/store/default/a"
+    # The manifest of the second erasure's chunk is lost, and so is the only epoch that knows it.
+    lost = sorted(store.glob("manifests/0*"))[-2]
+    for path in (lost, max(store.glob("epochs/0*"))):
+        path.unlink()
+    idle.serve(*AT_ONCE)
+    until(lambda: "cannot be erased" in json.dumps(idle.ask("/v1/status")), "the erasures have tried to check the table")
+    assert not lost.exists() and [of_catalog(idle, "/a")[0] for _ in range(3)] == [503] * 3
+    assert "accepted" in idle.run("stream", "accept-loss", "a", "--yes").stdout
+    until(lambda: troubles(idle) == [], "all is well")
+    seal_each(idle, "a", {"n": 4})
+    assert column(idle, "default.a", "n") == [3, 4]
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_stream_without_its_description_fails_and_is_not_denied(idle: Daemon, is_removed: bool) -> None:
+    idle.serve(*AT_ONCE)
+    for name in "ab":
+        seal_each(idle, name, {"n": 1})
+    idle.kill()
+    description = idle.place / "data/streams/a/stream.json"
+    change(description, '"a"', '"c"')
+    if is_removed:
+        description.unlink()
+    # A crash leaves such a folder while a stream is made.
+    idle.run("log", "--log", idle.place / "data/streams/unmade/log", "init")
+    idle.serve(*AT_ONCE)
+    assert [table["name"] for table in json.loads(of_catalog(idle, "")[1])["identifiers"]] == ["a", "b"]
+    assert [of_catalog(idle, f"/{table}")[0] for table in ("a", "b", "unmade")] == [503, 200, 404]
+    until(lambda: troubles(idle) == ["table_failing"], "a condition names it")
+    assert '{"name":"NAME","pins":[]}' in idle.ask("/v1/status")["troubles"][0]["advice"]
+    idle.kill()
+    description.write_text('{"name":"a","pins":[]}')
+    idle.serve(*AT_ONCE)
+    assert column(idle, "default.a", "n") == [1]
+
+
 def change(path: pathlib.Path, old: str, new: str) -> None:
     assert old in path.read_text()
     path.write_text(path.read_text().replace(old, new))
@@ -286,6 +342,18 @@ def test_a_file_with_a_flipped_byte_can_be_given_up(idle: Daemon) -> None:
     path.write_bytes(b"PAR1XX" + path.read_bytes()[6:])
     assert "1 row of records 1 to 1" in idle.run("stream", "accept-loss", "a", "--yes").stdout
     assert column(idle, "default.a", "n") == [2]
+
+
+def test_a_damaged_file_that_a_merge_finds_counts_as_missing(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 0})
+    path = folders(idle, "a")[0] / "records.parquet"
+    path.write_bytes(b"PAR1XX" + path.read_bytes()[6:])
+    seal_each(idle, "a", *({"n": number} for number in range(1, 18)))
+    until(lambda: troubles(idle) == ["files_missing"], "the merge has found it")
+    assert path.parent.name in idle.ask("/v1/status")["troubles"][0]["what"]
+    idle.run("stream", "accept-loss", "a", "--yes")
+    until(lambda: troubles(idle) == [], "all is well")
 
 
 def test_a_plan_gets_upkeep_only_if_it_asks_and_its_holds_and_fleets_follow(idle: Daemon) -> None:

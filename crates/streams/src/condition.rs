@@ -23,7 +23,9 @@ pub enum Concern {
     RecordsRejected,
     /// The tables cannot be loaded, or their store cannot be read.
     TableFailing,
-    /// Files of sealed chunks are not in the store.
+    /// A named stream cannot be opened, so it takes no records and its table cannot be loaded.
+    StreamUnreadable,
+    /// Files of sealed chunks are not in the store, or are damaged.
     FilesMissing,
     /// Merging, expiry, erasure or the removal of dead files fails again and again.
     UpkeepFailing,

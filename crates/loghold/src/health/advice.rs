@@ -7,6 +7,7 @@ use streams::{Concern, Condition};
 use crate::health::trouble::Trouble;
 
 const TAKE_OVER: &str = "If the log was only moved, put it back. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
+const DAMAGED_RECORD: &str = "For a damaged record of the log, follow the manual's page about recovering.";
 
 impl From<Condition> for Trouble {
     fn from(Condition { concern, what, stream, consumer, needs_take_over }: Condition) -> Trouble {
@@ -56,6 +57,10 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "table_failing",
             "`loghold store check URL` names what the store lacks, and `loghold seal --why` says whether the log fits it.",
         ),
+        Concern::StreamUnreadable => (
+            "table_failing",
+            r#"Remove the cause, and restart the daemon. If `stream.json` is damaged or missing, write `{"name":"NAME","pins":[]}` into it first, with the name of the stream."#,
+        ),
         Concern::FilesMissing => (
             "files_missing",
             "Put them back from a backup, or give their rows up with `loghold store accept-loss URL`. `loghold store check URL` names all of them.",
@@ -92,12 +97,12 @@ fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Op
     Some(match concern {
         Concern::SealerFailing => {
             format!(
-                "Remove the cause, and sealing continues by itself. The records are safe in the log. If the store has lost files, see {give_up}."
+                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, see {give_up}. {DAMAGED_RECORD}"
             )
         }
         Concern::TableFailing => {
             format!(
-                "Check that the store answers. If it has lost files, put them back from a backup, or give their rows up with {give_up}."
+                "Check that the store answers. If it has lost files, put them back from a backup, or give their rows up with {give_up}. {DAMAGED_RECORD}"
             )
         }
         Concern::FilesMissing => {

@@ -69,7 +69,7 @@ impl SharedStore {
 
     pub(super) async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
         if self.is_live(namespace) {
-            return Ok(self.named.all().iter().map(|named| named.table().to_owned()).collect());
+            return Ok(self.named.tables());
         }
         self.list(Some(namespace)).await
     }
@@ -78,7 +78,10 @@ impl SharedStore {
     pub(super) async fn dataset(&self, namespace: &str, name: &str) -> Result<Option<Arc<Namespace>>, Error> {
         let (table, site) = (table_of(name), self.named.site());
         let live = self.named.of_table(&table).filter(|_| self.is_live(namespace));
-        if live.is_none() && (self.is_live(namespace) || !self.tables(namespace).await?.contains(&table)) {
+        if live.is_none() && self.is_live(namespace) {
+            return self.named.expect_readable(&table).map(|()| None);
+        }
+        if live.is_none() && !self.tables(namespace).await?.contains(&table) {
             return Ok(None);
         }
         let (key, mut opened) = (format!("{namespace}.{table}"), locked(&self.opened));

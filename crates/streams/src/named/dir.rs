@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chunk_store::checksum;
 use host::{DirLock, Disk, LockError, Space, if_there};
-use rtrans::{Log, Options};
+use rtrans::{Log, Options, Reader, TransId};
 use sealer::Pin;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -126,10 +126,23 @@ impl StreamsDir {
     /// Returns the name of each table with the description of its stream, or why that cannot be read.
     pub(crate) fn streams(&self) -> Result<BTreeMap<String, Result<Description, Error>>, Error> {
         let described = |table: String| {
-            let description = read(&self.disk, &Path::new(STREAMS).join(&table).join(DESCRIPTION));
-            Some((table, description.transpose()?))
+            let description =
+                self.description(&table).transpose().or_else(|| self.loss_of(&table).map(Err))?;
+            Some((table, description))
         };
         Ok(self.folders(STREAMS)?.into_iter().filter_map(described).collect())
+    }
+
+    /// Returns the description of a table's stream. `None` if there is none.
+    pub(crate) fn description(&self, table: &str) -> Result<Option<Description>, Error> {
+        read(&self.disk, &Path::new(STREAMS).join(table).join(DESCRIPTION))
+    }
+
+    /// Returns an error if a folder without a description has had records, so that no crash can have left it.
+    fn loss_of(&self, table: &str) -> Option<Error> {
+        let has_records = Reader::open(self.log_of(table)).ok()?.next_id() > TransId::FIRST;
+        let path = self.root().join(STREAMS).join(table).join(DESCRIPTION);
+        has_records.then(|| Error::Disk(format!("{} is missing", path.display())))
     }
 
     /// Makes a stream. Its description is the commit point: a folder without one is left from a crash, and has no

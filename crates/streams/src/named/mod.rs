@@ -198,6 +198,18 @@ impl NamedStreams {
         locked(&self.0.state).members.get(table).map(|(named, _)| Arc::clone(named))
     }
 
+    /// Returns the names of all tables in order, with those whose streams cannot be opened.
+    pub(crate) fn tables(&self) -> Vec<String> {
+        let state = locked(&self.0.state);
+        let all: BTreeSet<&String> = state.members.keys().chain(state.unreadable.keys()).collect();
+        all.into_iter().cloned().collect()
+    }
+
+    /// Fails if a table has a stream that cannot be opened. A client must not take it for one that was removed.
+    pub(crate) fn expect_readable(&self, table: &str) -> Result<(), Error> {
+        locked(&self.0.state).unreadable.get(table).map_or(Ok(()), |why| Err(Error::Disk(why.clone())))
+    }
+
     /// Returns whether another daemon has taken the namespace over.
     pub(crate) fn is_lost(&self) -> bool {
         self.0.tenure.expect_not_lost().is_err()
@@ -223,10 +235,9 @@ impl NamedStreams {
             Some(like) => {
                 Err(Error::NoStream(format!("there is no stream {name}, but there is {}", like.name())))
             }
-            None => match locked(&self.0.state).unreadable.get(&table) {
-                Some(why) => Err(Error::Disk(why.clone())),
-                None => Err(Error::NoStream(format!("there is no stream {name}"))),
-            },
+            None => {
+                self.expect_readable(&table).and(Err(Error::NoStream(format!("there is no stream {name}"))))
+            }
         }
     }
 
@@ -483,7 +494,7 @@ impl NamedStreams {
         let unreadable = state.unreadable.iter();
         let mut conditions: Vec<_> = unreadable
             .map(|(table, why)| {
-                Concern::TableFailing.because(format!("the stream of {table} cannot be opened: {why}"))
+                Concern::StreamUnreadable.because(format!("the stream of {table} cannot be opened: {why}"))
             })
             .collect();
         drop(state);

@@ -94,7 +94,7 @@ impl Site {
 
     /// Gives each table of the namespace a stream whose log continues it.
     fn continue_tables(&self, dir: &StreamsDir) -> Result<(), Error> {
-        let (here, removed) = (dir.streams()?, dir.removals()?);
+        let removed = dir.removals()?;
         for table in self.store.place().folders(&self.namespace)? {
             let store = self.store_of(&self.namespace, &table);
             let Some(name) = store.dataset()?.filter(|_| !removed.contains(&table)) else { continue };
@@ -102,7 +102,7 @@ impl Site {
             if expect_stream_name(&description.name).is_err() || table_of(&description.name) != table {
                 continue;
             }
-            let is_new = !here.contains_key(&table);
+            let is_new = matches!(dir.description(&table), Ok(None));
             let made = if is_new { dir.make(&table, &description) } else { dir.make_log(&table) };
             let plan = plan_of(&description, &store, Duration::ZERO);
             let continued = made.and_then(|()| {

@@ -144,6 +144,12 @@ impl Seen {
             !error.is_transient() || now.saturating_sub(*since) > UPKEEP_PATIENCE
         };
         if let Some((error, _)) = self.upkeep_failure.as_ref().filter(lasts) {
+            // A merge checks all bytes of its files, and engines check none. So queries may get wrong values.
+            if let Error::Damaged { name, .. } = error
+                && name.starts_with("chunks/")
+            {
+                return file_check::condition(dataset, std::slice::from_ref(name));
+            }
             return Some(
                 Concern::UpkeepFailing
                     .because(format!("the files of {dataset} cannot be merged or removed: {error}")),
