@@ -36,6 +36,9 @@ use crate::stop_signal::Until;
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
+/// A job that has failed counts as failing until a run has lasted this long. A gap at each try would reset an alert.
+const PROVEN_AFTER: Duration = Duration::from_secs(5);
+
 /// How long a follower's store may be silent. A follower asks it every five seconds at least.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
 
@@ -69,8 +72,8 @@ pub(super) struct JobState {
     shown: String,
     duty: Duty,
     global: GlobalArguments,
-    /// The last failure, while the job waits to be started again.
-    failure: Mutex<Option<Failure>>,
+    /// The last failure, and when the job was started again, if it was.
+    failure: Mutex<Option<(Failure, Option<Duration>)>>,
     /// How far behind a follower is.
     lag: watch::Sender<Option<Lag>>,
     moves: Mutex<Moves>,
@@ -125,7 +128,10 @@ impl JobState {
     }
 
     pub(super) fn report(&self) -> JobReport {
-        let failed_with = locked(&self.failure).as_ref().map(|failure| failure.exit as u8);
+        let failed_with = match &*locked(&self.failure) {
+            Some((failure, None)) => Some(failure.exit as u8),
+            _ => None,
+        };
         JobReport { name: self.name(), command: shown_without_secrets(&self.shown), failed_with }
     }
 
@@ -164,7 +170,9 @@ impl JobState {
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        if let Some(failure) = &*locked(&self.failure) {
+        if let Some((failure, retried_at)) = &*locked(&self.failure)
+            && retried_at.is_none_or(|at| Clock::system().monotonic() < at + PROVEN_AFTER)
+        {
             let what =
                 format!("no new chunks arrive, because {} has failed: {}", self.name(), failure.message);
             return Some(Trouble::new(
@@ -202,7 +210,9 @@ impl JobState {
         let notes = Notes::of_job(name, settings);
         let (clock, mut last_pause) = (Clock::system(), None);
         loop {
-            *locked(&self.failure) = None;
+            if let Some((_, retried_at)) = &mut *locked(&self.failure) {
+                *retried_at = Some(clock.monotonic());
+            }
             *locked(&self.moves) = Moves::default();
             self.lag.send_replace(None);
             let (began, mut out) = (clock.monotonic(), Stream::to_notes(&notes));
@@ -224,7 +234,7 @@ impl JobState {
                 failure.exit as u8,
                 show_duration(pause)
             ));
-            *locked(&self.failure) = Some(failure);
+            *locked(&self.failure) = Some((failure, None));
             let mut until = until.clone();
             if runtime.block_on(async { timeout(pause, until.over()).await }).is_ok() {
                 return;

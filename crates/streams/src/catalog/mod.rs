@@ -297,6 +297,7 @@ impl Catalog {
 
     /// Returns the sealed datasets that could not be loaded, or that lack files. It waits for nothing.
     pub fn health(&self) -> Vec<Condition> {
+        let of_others = self.0.named.as_ref().map(SharedStore::failures).unwrap_or_default();
         let state = locked(&self.0.state);
         let unreadable = state.buckets.iter().flat_map(|bucket| {
             let reasons = locked(&bucket.seen).unreadable.clone();
@@ -304,31 +305,27 @@ impl Catalog {
                 .into_iter()
                 .map(|why| format!("a dataset in the bucket {} cannot be read: {why}", bucket.name))
         });
-        let failing = state.opened.iter().filter_map(|(name, (_, namespace))| match &namespace.contents {
-            Contents::Sealed(sealed) => {
-                Some(format!("the rows of {name} cannot be queried: {}", sealed.failure()?))
-            }
-            Contents::Live(_) => None,
-        });
+        let sealed =
+            || state.opened.iter().filter_map(|(name, (_, namespace))| Some((name, namespace.sealed()?)));
+        let failures =
+            sealed().filter_map(|(name, sealed)| Some((name.clone(), sealed.failure()?))).chain(of_others);
+        let failing = failures.map(|(name, why)| format!("the rows of {name} cannot be queried: {why}"));
         let mut all: Vec<String> = unreadable.chain(failing).collect();
         all.sort();
-        let incomplete = state.opened.iter().filter_map(|(name, (_, namespace))| match &namespace.contents {
-            Contents::Sealed(sealed) => file_check::condition(name, &sealed.missing()),
-            Contents::Live(_) => None,
-        });
+        let incomplete = sealed().filter_map(|(name, sealed)| file_check::condition(name, &sealed.missing()));
         all.into_iter().map(|what| Concern::TableFailing.because(what)).chain(incomplete).collect()
     }
 
     /// Checks the sealed datasets that were queried, so that a condition begins and ends without the next query.
     pub async fn look_again(&self) {
-        self.0.named.iter().for_each(SharedStore::sweep);
+        self.0.named.iter().for_each(SharedStore::look_again);
         let buckets = {
             let state = locked(&self.0.state);
-            for (_, namespace) in state.opened.values() {
-                if let Contents::Sealed(sealed) = &namespace.contents {
-                    sealed.check_aside();
-                }
-            }
+            state
+                .opened
+                .values()
+                .filter_map(|(_, namespace)| namespace.sealed())
+                .for_each(Sealed::check_aside);
             state.buckets.clone()
         };
         if buckets.iter().any(|bucket| !locked(&bucket.seen).unreadable.is_empty()) {

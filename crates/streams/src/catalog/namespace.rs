@@ -63,6 +63,11 @@ impl Namespace {
         &self.location
     }
 
+    /// Returns its tables, if their log is not here.
+    pub(super) fn sealed(&self) -> Option<&Sealed> {
+        if let Contents::Sealed(sealed) = &self.contents { Some(sealed) } else { None }
+    }
+
     /// Returns the names of its tables. A plan names them before there is a record, and whatever its store does.
     ///
     /// # Errors

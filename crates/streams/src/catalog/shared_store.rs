@@ -106,12 +106,24 @@ impl SharedStore {
         Ok(Some(dataset))
     }
 
-    /// Forgets the tables of streams that were removed.
-    pub(super) fn sweep(&self) {
-        locked(&self.opened).retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {
+    /// Returns the tables of other daemons that were asked for and cannot be loaded, each with the reason.
+    pub(super) fn failures(&self) -> Vec<(String, sealer::Error)> {
+        let opened = locked(&self.opened);
+        opened
+            .iter()
+            .filter_map(|(name, dataset)| Some((name.clone(), dataset.sealed()?.failure()?)))
+            .collect()
+    }
+
+    /// Forgets the tables of streams that were removed, and checks those of other daemons that have failed.
+    pub(super) fn look_again(&self) {
+        let mut opened = locked(&self.opened);
+        opened.retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {
             (Contents::Live(_), Some((_, table))) => self.named.of_table(table).is_some(),
             _ => true,
         });
+        let sealed = opened.values().filter_map(|dataset| dataset.sealed());
+        sealed.filter(|sealed| sealed.failure().is_some()).for_each(Sealed::check_aside);
     }
 
     /// Returns a recent list, or the last one while the store does not answer.
