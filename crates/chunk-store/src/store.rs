@@ -14,7 +14,9 @@ use crate::disk_place::DiskPlace;
 use crate::epoch::Epoch;
 use crate::error::Error;
 use crate::folder_place::FolderPlace;
-use crate::manifest::{FileEntry, MANIFEST_BYTES_MAX, Manifest, digest_of, manifest_name};
+use crate::manifest::{
+    FileEntry, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of,
+};
 use crate::place::{Copies, Created, Nowhere, Place};
 use crate::remote_place::RemotePlace;
 
@@ -189,8 +191,20 @@ impl Store {
             return Ok(Some(first.dataset));
         }
         // A rule of the bucket may have removed the oldest objects.
-        let Some(recent) = Epoch::hint(self)? else { return Ok(None) };
-        Ok(Epoch::newest(self, recent - 1)?.map(|epoch| epoch.head.dataset))
+        if let Some(recent) = Epoch::hint(self)?
+            && let Some(epoch) = Epoch::newest(self, recent - 1)?
+        {
+            return Ok(Some(epoch.head.dataset));
+        }
+        // A damaged store must not count as gone, because another one could get its name.
+        let mut found = Ok(None);
+        for sequence in self.place().list(MANIFESTS, "")?.iter().filter_map(|name| sequence_of(name)) {
+            found = self.manifest(sequence);
+            if !matches!(found, Err(Error::Damaged { .. })) {
+                break;
+            }
+        }
+        Ok(found?.map(|manifest| manifest.dataset))
     }
 
     /// Reads a file of a chunk, and checks its length and digest.

@@ -9,7 +9,7 @@ use std::iter::repeat;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use chunk_store::{Error, ManifestChain, Store};
+use chunk_store::{Error, ManifestChain, Origin, Store};
 use host::Clock;
 
 use crate::board::{Board, Sign, Want};
@@ -127,6 +127,10 @@ impl Planner {
     pub fn round(&mut self) -> Result<Round, Error> {
         self.read_last()?;
         self.stores.iter_mut().try_for_each(ManifestChain::refresh)?;
+        if self.looks.is_empty() {
+            // A plan would take the chunks of lost manifests from the workers, who may have their last copies.
+            self.stores.iter_mut().try_for_each(Origin::expect_all_manifests)?;
+        }
         self.read_wishes()?;
         let (signs, leaving) = (self.signs()?, self.board.wanted(Want::Leaving)?);
         self.paused = self.board.wanted(Want::Paused)?;

@@ -384,15 +384,15 @@ fn a_hole_is_reported_until_it_is_mended_and_nothing_is_written_into_it() {
         let place = Arc::new(Counted::default());
         let store = Store::of("memory://", Arc::clone(&place) as Arc<dyn Place>);
         let mut chain = ManifestChain::of(&store);
-        let [_, lost, last] = [(); 3].map(|()| seal(&mut chain));
+        let [_, lost, newest] = [(); 3].map(|()| seal(&mut chain));
         place.remove(&manifest_name(lost.sequence)).unwrap();
         place.fails_to_list.store(fails_to_list, Ordering::Relaxed);
-        let mut late = ManifestChain::of(&store);
-        late.refresh().unwrap_err();
+        let mut stuck = ManifestChain::of(&store);
+        stuck.refresh().unwrap_err();
         let tries = [
-            late.clone().refresh(),
-            late.clone().publish(&upload(&late)).map(drop),
-            late.clone().begin_epoch(Vec::new(), &Clock::system()).map(drop),
+            stuck.clone().refresh(),
+            stuck.clone().publish(&upload(&stuck)).map(drop),
+            stuck.clone().begin_epoch(Vec::new(), &Clock::system()).map(drop),
         ];
         for tried in tries {
             assert!(
@@ -401,8 +401,8 @@ fn a_hole_is_reported_until_it_is_mended_and_nothing_is_written_into_it() {
         }
         assert_eq!(store.manifest(lost.sequence).unwrap(), None);
         place.put(&manifest_name(lost.sequence), lost.encode().into()).unwrap();
-        late.refresh().unwrap();
-        assert_eq!(late.head(), Some(&last));
+        stuck.refresh().unwrap();
+        assert_eq!(stuck.head(), Some(&newest));
     }
 }
 
@@ -418,14 +418,14 @@ fn a_reader_that_stands_before_damage_goes_on_when_the_loss_is_accepted() {
                 assert!(chain.begin_epoch(Vec::new(), &Clock::system()).unwrap());
             }
         }
-        let (last, name) = (seal(&mut chain), manifest_name(lost.sequence));
+        let (newest, name) = (seal(&mut chain), manifest_name(lost.sequence));
         store.place().remove(&crate::epoch::epoch_name(2)).unwrap();
         if is_removed { store.place().remove(&name) } else { store.place().put(&name, "{".into()) }.unwrap();
         let mut reader = ManifestChain::of(&store);
         reader.refresh().unwrap_err();
         assert!(crate::Salvage::of(&store).unwrap().begin_epoch(&store, &Clock::system()).unwrap());
         reader.refresh().unwrap();
-        assert_eq!((reader.live().len(), reader.head()), (3, Some(&last)), "{epochs} epochs, {is_removed}");
+        assert_eq!((reader.live().len(), reader.head()), (3, Some(&newest)), "{epochs} epochs, {is_removed}");
     }
 }
 
@@ -441,4 +441,17 @@ fn a_lost_epoch_does_not_keep_earlier_ones_from_being_emptied() {
     begin_and_remove(&mut chain, &[]);
     let is_full = |number| Epoch::read(&store, number).unwrap().is_some();
     assert_eq!([1, 2, 4, 5].map(is_full), [false, false, false, true]);
+}
+
+#[test]
+fn a_store_has_its_name_as_long_as_one_manifest_has_it() {
+    let store = Store::of("memory://", Arc::new(Counted::default()));
+    assert_eq!(store.dataset().unwrap(), None);
+    let mut chain = ManifestChain::of(&store);
+    let [.., third] = [(); 3].map(|()| seal(&mut chain));
+    store.place().remove(&manifest_name(1)).unwrap();
+    store.place().put(&manifest_name(2), "{".into()).unwrap();
+    assert_eq!(store.dataset().unwrap(), Some(third.dataset));
+    store.place().remove(&manifest_name(3)).unwrap();
+    assert!(matches!(store.dataset(), Err(Error::Damaged { .. })));
 }

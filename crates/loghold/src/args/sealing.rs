@@ -77,7 +77,8 @@ If the log has a relay, only the records that it has confirmed are sealed.
 
 Exit codes: 1 when you have to decide (a block names another parent, or the
 log has another history: see `loghold store continue`), 2 when the plan does
-not fit the log, 6 when the store fails or overwrites objects.";
+not fit the log, 5 when the store is damaged, 6 when it fails or overwrites
+objects.";
 
 pub(crate) const READ_HELP: &str = "\
 loghold read --plan plan.toml --log DIR 0..100     sealed chunks, then the log

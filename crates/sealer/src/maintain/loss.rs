@@ -1,8 +1,9 @@
 //! `accept_loss`: gives up the chunks and manifests that somebody else has removed, so that the rest can be read.
 
-use chunk_store::{Error, Manifest, ManifestChain, Salvage, Store};
+use chunk_store::{Error, Manifest, ManifestChain, Origin, Salvage, Store};
 use host::Clock;
 
+use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::footer;
 use crate::files::shaped::{Shaped, is_torn};
 use crate::iceberg::static_files::renew_iceberg;
@@ -27,7 +28,7 @@ impl Loss {
     /// Examines a store, and changes nothing. It reads the newest 256 MiB in full, and the end of each other file.
     ///
     /// # Errors
-    /// [`Error::Store`].
+    /// [`Error::Damaged`] if only a list of columns is lost, which cannot be given up; [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
@@ -47,6 +48,13 @@ impl Loss {
                 let mut loss = read.and_then(|()| Loss::among(store, chain.live()))?;
                 chain.refresh()?;
                 loss.chunks.retain(|(chunk, _)| chain.is_live(chunk));
+                match Origin::expect_all_manifests(&mut chain) {
+                    Err(newest @ Error::Damaged { .. }) => loss.broken_chain = Some(newest.to_string()),
+                    checked => checked?,
+                }
+                if loss.is_empty() {
+                    FieldIds::checked(&chain)?.expect_no_later(store)?;
+                }
                 Ok(loss)
             }
         }
@@ -82,7 +90,7 @@ impl Loss {
 /// files are there. Released programs refuse the store afterwards. Nothing changes if nothing is lost.
 ///
 /// # Errors
-/// [`Error::Damaged`] if the store cannot have epochs, or no manifest is left; [`Error::Store`].
+/// [`Error::Damaged`] if the store cannot have epochs, no manifest is left, or a list of columns is lost; [`Error::Store`].
 pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
     let loss = Loss::of(store)?;
     if loss.is_empty() {
@@ -96,6 +104,9 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
                 continue;
             }
             read => read?,
+        }
+        if loss.broken_chain.is_some() {
+            Origin::of(&mut chain)?.forget_missing(store)?;
         }
         let still_live = loss.chunks.iter().map(|(chunk, _)| chunk).filter(|chunk| chain.is_live(chunk));
         let drops: Vec<String> = still_live.map(|chunk| chunk.chunk.clone()).collect();

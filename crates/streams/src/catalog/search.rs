@@ -69,7 +69,7 @@ async fn dataset_in(
     Ok(Some(manifest.map(|manifest| manifest.dataset).map_err(|error| error.to_string())))
 }
 
-/// A store with epochs can be read without its first manifest, which a rule of the bucket may have removed.
+/// A rule of the bucket may have removed the first manifest. The store keeps its name, and with epochs it can be read.
 async fn dataset_without_first(
     bucket: &Arc<dyn ObjectStore>,
     folder: &Path,

@@ -97,7 +97,14 @@ impl Site {
         let removed = dir.removals()?;
         for table in self.store.place().folders(&self.namespace)? {
             let store = self.store_of(&self.namespace, &table);
-            let Some(name) = store.dataset()?.filter(|_| !removed.contains(&table)) else { continue };
+            let name = match store.dataset() {
+                Err(error @ sealer::Error::Damaged { .. }) => {
+                    tracing::warn!(table, %error, "the name of its stream cannot be read");
+                    continue;
+                }
+                read => read?,
+            };
+            let Some(name) = name.filter(|_| !removed.contains(&table)) else { continue };
             let description = Description { name, pins: Vec::new() };
             if expect_stream_name(&description.name).is_err() || table_of(&description.name) != table {
                 continue;

@@ -80,7 +80,11 @@ async fn find_tables_without_stream(own: &NamedStreams) -> Result<(), Error> {
         let check = move || {
             let site = &own.0.site;
             let is_known = locked(&own.0.state).knows(&table);
-            if !is_known && site.store_of(&site.namespace, &table).dataset()?.is_some() {
+            let has_table = || match site.store_of(&site.namespace, &table).dataset() {
+                Err(sealer::Error::Damaged { .. }) => Ok(true),
+                read => read.map(|name| name.is_some()),
+            };
+            if !is_known && has_table()? {
                 let why = format!(
                     "the store has its table, and the directory {} has no log of it{TAKE_OVER}",
                     site.dir.display()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chunk_store::Origin;
 use rtrans::{Reader, TransId};
 use sealer::{Line, ManifestChain, Plan, Reading, Store};
 use serde::Serialize;
@@ -53,6 +54,9 @@ pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> Outcome<Exi
 fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
+    if chain.head().is_none_or(|head| head.last_block < block) {
+        Origin::expect_all_manifests(&mut chain)?;
+    }
     let covers = |first: u64, last: u64| (first..=last).contains(&block);
     let chunk = chain.live().into_iter().find(|chunk| covers(chunk.first_block, chunk.last_block));
     // Block numbers may have gaps. The range of a chunk can include some.

@@ -18,21 +18,26 @@ struct ClockReport<'a> {
 
 pub(super) fn accept(url: &str, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
-    let loss = accept_loss(&settings.store(url)?, &Clock::system()).map_err(|error| match error {
-        Error::Damaged { .. } => Failure::from(error)
-            .hint("nothing was changed; the layout sqd has to get its files back from a backup"),
-        other => other.into(),
-    })?;
+    let loss = accept_loss(&settings.store(url)?, &Clock::system()).map_err(failure)?;
     LossReport::accepted(loss).print(settings.format)
 }
 
 pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
-    let found = LossReport::found(Loss::of(&settings.store(url)?)?);
+    let found = LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?);
     if found.is_empty() {
         return found.print(settings.format);
     }
     found.confirm().and_then(|()| accept(url, settings))
+}
+
+fn failure(error: Error) -> Failure {
+    match error {
+        Error::Damaged { .. } => Failure::from(error).hint(
+            "nothing was changed; a list of columns, and the files of the layout sqd, have to come back from a backup",
+        ),
+        other => other.into(),
+    }
 }
 
 pub(super) fn trust_clock(url: &str, settings: &Settings) -> Outcome<Exit> {
