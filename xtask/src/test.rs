@@ -65,12 +65,13 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     let program = steps.make("building the tests", || Program::build(root, &target))?;
     let runner = Runner::new(root, &toolbox);
     let summaries = std::thread::scope(|scope| {
-        let proofs = scope.spawn(|| runner.proofs());
         let others = steps.make("tests", || runner.others())?;
         cargo_step(&mut steps, root, "interleavings", &INTERLEAVINGS)?;
         let doctests = ["test", "--quiet", "--workspace", "--doc"];
         cargo_step(&mut steps, root, "doctests", &[&doctests[..], &FEATURES].concat())?;
         steps.make("documents", || documents(root))?;
+        // The steps above fill all cores. Beside them a proof would use up its time limit while it hardly runs.
+        let proofs = scope.spawn(|| runner.proofs());
         if let Some(reason) = without_external {
             steps.run("external tests", || Ok(Outcome::LeftOut(reason)))?;
         } else {
