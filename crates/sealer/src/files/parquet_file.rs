@@ -13,9 +13,9 @@ use chunk_store::{Error, Manifest, Store};
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowWriter, parquet_to_arrow_schema};
-use parquet::basic::ColumnOrder;
+use parquet::basic::{ColumnOrder, Type};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
@@ -29,6 +29,8 @@ pub(crate) const PORTION_ROWS: usize = 8 << 10;
 pub(crate) const PORTION_BYTES: usize = 8 << 20;
 /// A wide file is read in fewer rows at a time, because a null takes as much memory as a number.
 const READ_CELLS: usize = 1 << 20;
+/// So is a file with long lists. Their items take more memory than other cells while they are read and written.
+const READ_ITEMS: usize = 1 << 18;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
@@ -240,9 +242,28 @@ pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReade
     let builder = ParquetRecordBatchReaderBuilder::try_new(bytes);
     let reader = builder.and_then(|builder| {
         let rows = READ_CELLS / builder.parquet_schema().num_columns().max(1);
-        builder.with_batch_size(rows.clamp(EXAMINED_ROWS, PORTION_ROWS)).build()
+        let groups = builder.metadata().row_groups().iter().filter_map(rows_at_a_time);
+        let rows = groups.fold(rows.clamp(EXAMINED_ROWS, PORTION_ROWS), usize::min);
+        builder.with_batch_size(rows).build()
     });
     reader.map_err(|error| unread(name, error))
+}
+
+/// Returns how many average rows of a group have the texts of one portion, or [`READ_ITEMS`]. The size of the file
+/// does not tell that, because values that repeat take no room in it.
+fn rows_at_a_time(group: &RowGroupMetaData) -> Option<usize> {
+    let count = |number: i64| usize::try_from(number).unwrap_or_default();
+    let rows = Some(count(group.num_rows())).filter(|rows| *rows > 0)?;
+    let (mut bytes, mut items) = (0_usize, 0_usize);
+    for column in group.columns() {
+        if column.column_type() == Type::BYTE_ARRAY {
+            let own = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());
+            bytes = bytes.saturating_add(count(own));
+        }
+        items = items.saturating_add(count(column.num_values()).saturating_sub(rows));
+    }
+    let fitting = |most: usize, all: usize| most / all.div_ceil(rows).max(1);
+    Some(fitting(PORTION_BYTES, bytes).min(fitting(READ_ITEMS, items)).max(1))
 }
 
 /// Returns the columns of a chunk's file.

@@ -3,9 +3,9 @@
 use std::io;
 
 use arrow_array::RecordBatch;
-use arrow_schema::Schema;
-use parquet::arrow::ArrowWriter;
+use arrow_schema::{DataType, Schema};
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData, SortingColumn};
@@ -37,6 +37,11 @@ const ZSTD_LEVELS: [i32; 3] = [-1, 1, ZSTD_LEVEL];
 const STATISTICS_BYTES: usize = 32;
 /// With fewer rows than this, it hardly matters which columns have dictionaries.
 pub(super) const EXAMINED_ROWS: usize = 1 << 10;
+/// It does matter for a column in which those few rows take this much memory.
+const EXAMINED_BYTES: usize = 256 << 10;
+/// A page of a list's items ends at this size. Until then the writer keeps eight bytes for each item that a dictionary
+/// has, which may have a single bit in the page.
+const LIST_PAGE_BYTES: usize = 128 << 10;
 /// The rows in a row group of a table that shapes itself. An engine tests a condition once for each entry of a group's
 /// dictionary, and with half as many rows a search in texts takes a third longer.
 const SHAPED_GROUP_ROWS: usize = 128 << 10;
@@ -80,13 +85,17 @@ pub(super) fn properties_of_shape(
         .set_max_row_group_row_count(Some(SHAPED_GROUP_ROWS))
         .set_column_dictionary_enabled(RECORD.into(), false)
         .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
-    if first.is_none() && schema.flattened_fields().len() > WIDE_COLUMNS {
+    let fields = schema.flattened_fields();
+    if first.is_none() && fields.len() > WIDE_COLUMNS {
         properties = properties.set_dictionary_enabled(false);
     }
-    let Some(first) = first.filter(|first| first.num_rows() >= EXAMINED_ROWS) else {
-        return Ok(properties.build());
-    };
-    let sample = first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS));
+    if fields.iter().any(|field| matches!(field.data_type(), DataType::List(_))) {
+        let leaves = ArrowSchemaConverter::new().convert(schema)?;
+        for items in leaves.columns().iter().filter(|leaf| leaf.max_rep_level() > 0) {
+            properties = properties.set_column_data_page_size_limit(items.path().clone(), LIST_PAGE_BYTES);
+        }
+    }
+    let Some(sample) = first.and_then(sample_of) else { return Ok(properties.build()) };
     let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
     let differing = columns_that_differ(&sample)?;
@@ -104,6 +113,18 @@ pub(super) fn properties_of_shape(
         }
     }
     Ok(properties.build())
+}
+
+/// Returns the part of a first portion that is worth examining: of a few rows, only the columns that are large.
+fn sample_of(first: &RecordBatch) -> Option<RecordBatch> {
+    if first.num_rows() >= EXAMINED_ROWS {
+        return Some(first.slice(0, first.num_rows().min(TEXT_PAGE_ROWS)));
+    }
+    let is_large = |place: &usize| {
+        first.column(*place).to_data().get_slice_memory_size().is_ok_and(|bytes| bytes >= EXAMINED_BYTES)
+    };
+    let large: Vec<usize> = (0..first.num_columns()).filter(is_large).collect();
+    first.project(&large).ok().filter(|_| !large.is_empty())
 }
 
 /// Takes the sizes of the dictionaries for both halves of a sample, and for the whole. Prices rarely repeat within a
@@ -227,8 +248,9 @@ pub(super) fn columns(metadata: &ParquetMetaData) -> impl Iterator<Item = &Colum
 mod tests {
     use std::sync::Arc;
 
+    use arrow_array::builder::{Float64Builder, ListBuilder};
     use arrow_array::{ArrayRef, BinaryArray, Int64Array, StringArray};
-    use arrow_schema::{DataType, Field};
+    use arrow_schema::Field;
     use host::sim::Random;
 
     use super::*;
@@ -251,6 +273,33 @@ mod tests {
         let chosen = properties_of_shape(&rows.schema(), Some(&rows)).unwrap();
         for (name, _, has_dictionary) in columns {
             assert_eq!(chosen.dictionary_enabled(&name.into()), has_dictionary, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_few_rows_decide_about_their_large_columns_alone() {
+        let mut dice = Random::new(1);
+        let mut texts = |bytes: usize, kinds: u64| -> ArrayRef {
+            let text = |_| format!("{:016x}", dice.below(kinds)).repeat(bytes / 16);
+            Arc::new(StringArray::from_iter_values((0..100).map(text)))
+        };
+        let mut embeddings = ListBuilder::new(Float64Builder::new());
+        embeddings
+            .extend((0..100).map(|row| Some((0..1_000).map(move |at| Some(f64::from(row * 1_000 + at))))));
+        let columns = [
+            ("page", texts(20_000, u64::MAX), false),
+            ("template", texts(20_000, 3), true),
+            ("name", texts(16, u64::MAX), true),
+            ("embedding.list.item", Arc::new(embeddings.finish()), false),
+        ];
+        let named = columns.clone().map(|(path, values, _)| (path.split('.').next().unwrap(), values));
+        let rows = RecordBatch::try_from_iter(named).unwrap();
+        let chosen = properties_of_shape(&rows.schema(), Some(&rows)).unwrap();
+        for (name, _, has_dictionary) in columns {
+            let path = ColumnPath::new(name.split('.').map(str::to_owned).collect());
+            assert_eq!(chosen.dictionary_enabled(&path), has_dictionary, "{name}");
+            let has_short_pages = chosen.column_data_page_size_limit(&path) == LIST_PAGE_BYTES;
+            assert_eq!(has_short_pages, name.contains("list"), "{name}");
         }
     }
 

@@ -31,6 +31,9 @@ const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_CELLS: usize = 1 << 20;
 
+/// The same for the items of their lists. One may have two bytes in its record, and takes sixty until it is written.
+const BATCH_ITEMS: usize = 1 << 17;
+
 /// The most objects in the lists of one record that get cells. Each takes room in every column of its list, also if
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
@@ -47,6 +50,8 @@ pub(crate) struct Rows {
     sent: [Cells; 4],
     len: usize,
     bytes: usize,
+    /// How many items the lists of these rows have, and how many of them are objects.
+    items: usize,
     objects: usize,
     usual: Usual,
     /// When the last record was appended, and that time as a cell. All records of a batch have the same.
@@ -77,6 +82,7 @@ struct Fold<'s> {
     changes: &'s mut u32,
     leaves: &'s mut usize,
     objects_left: usize,
+    items: &'s mut usize,
 }
 
 /// The steps that lead to a value, the last one first.
@@ -96,8 +102,8 @@ struct Notes<'a> {
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
-        let (system, types, sent, usual, appended) = Default::default();
-        Rows { shape, leaves, root, system, types, sent, len: 0, bytes: 0, objects: 0, usual, appended }
+        let (system, types, sent, len, bytes, items, objects, usual, appended) = Default::default();
+        Rows { shape, leaves, root, system, types, sent, len, bytes, items, objects, usual, appended }
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -121,6 +127,7 @@ impl Rows {
         }
         let [ids, times, _, exact, _] = &mut self.system;
         if is_usual {
+            self.items += self.usual.items;
             self.objects += self.usual.objects;
             self.usual.exact().inspect(|text| exact.put_text(self.len, text));
         }
@@ -140,8 +147,8 @@ impl Rows {
     /// The general way, for any value of a record.
     fn add_any(&mut self, id: u64, value: Option<&[u8]>, has_envelope: bool) {
         let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
-        let leaves = &mut self.leaves;
-        let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX };
+        let (leaves, items) = (&mut self.leaves, &mut self.items);
+        let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX, items };
         let (notes, is_odd) = match value.and_then(parse) {
             Some((Json::Map(all), is_odd)) => {
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd)
@@ -197,6 +204,7 @@ impl Rows {
     pub(crate) fn is_full(&self) -> bool {
         self.len >= BATCH_ROWS
             || self.bytes >= BATCH_BYTES
+            || self.items >= BATCH_ITEMS
             || (self.len + self.objects) * self.leaves >= BATCH_CELLS
     }
 
@@ -213,7 +221,7 @@ impl Rows {
         }
         let root = &self.shape.root;
         columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
-        (self.len, self.bytes, self.objects) = (0, 0, 0);
+        (self.len, self.bytes, self.items, self.objects) = (0, 0, 0, 0);
         RecordBatch::try_new(self.shape.file_schema(), columns)
     }
 }
@@ -292,6 +300,7 @@ impl Fold<'_> {
             (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
         slot.put(at, Cell::Whole(items.len() as i128));
         slot.items += items.len();
+        *self.items += items.len();
         for (number, item) in items.into_iter().enumerate() {
             let place = (!node.fields.is_empty()).then_some(0);
             let own = self.field((node, slot), (place, start + number), &path, item);

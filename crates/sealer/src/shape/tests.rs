@@ -229,6 +229,27 @@ fn a_list_of_too_many_objects_stays_json() {
 }
 
 #[test]
+fn the_items_of_lists_fill_a_batch_long_before_their_bytes_do() {
+    let digits = vec!["1"; 500].join(",");
+    let record = format!(r#"{{"flat":[{digits}],"deep":[[{digits}]]}}"#);
+    let record = RecordRef {
+        id: TransId::new(1).unwrap(),
+        type_no: TypeNo(0),
+        appended_at: None,
+        bytes: record.as_bytes(),
+    };
+    for may_be_usual in [true, false] {
+        let mut rows = Rows::new(Shape::new(&[]));
+        for _ in 0..2 {
+            while !rows.is_full() {
+                rows.add_by(record, may_be_usual);
+            }
+            assert_eq!(rows.take().unwrap().num_rows(), (1_usize << 17).div_ceil(1_001));
+        }
+    }
+}
+
+#[test]
 fn a_path_reads_as_it_is_written() {
     for path in ["a", "a.b[][].c", r#""a.b".c"#, r#""""#, "a b"] {
         assert_eq!(Pin::new(path, "TEXT").unwrap().path(), path);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow_array::builder::{ListBuilder, StringBuilder};
+use arrow_array::builder::{Float64Builder, ListBuilder, StringBuilder};
 use arrow_array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Decimal128Array, Float64Array, StringArray, UInt64Array,
 };
@@ -187,4 +187,27 @@ fn a_wide_file_is_read_in_small_batches() {
         batches.map(|batch| (batch.num_rows(), batch.get_array_memory_size())).unzip();
     assert_eq!(lengths.iter().sum::<usize>(), PORTION_ROWS);
     assert!(sizes.iter().all(|bytes| *bytes < 2 * PORTION_BYTES), "{sizes:?}");
+}
+
+#[test]
+fn long_texts_and_lists_are_read_in_small_batches_though_their_file_is_tiny() {
+    const ROWS: usize = 1_200;
+    let text = "a".repeat(20_000);
+    let mut lists = ListBuilder::new(Float64Builder::new());
+    lists.extend((0..ROWS).map(|_| Some(vec![Some(1.0); 2_000])));
+    let columns: [ArrayRef; 2] =
+        [Arc::new(StringArray::from_iter_values([&text; ROWS])), Arc::new(lists.finish())];
+    for column in columns {
+        let rows = RecordBatch::try_from_iter([("long", column)]).unwrap();
+        let mut encoder = Encoder::of_shape("long", rows.schema());
+        encoder.add(&rows).unwrap();
+        let file = encoder.finish().unwrap().0;
+        assert!(file.len() < 100_000, "{}", file.len());
+        let batches: Vec<RecordBatch> = reader("long", file).unwrap().map(Result::unwrap).collect();
+        for batch in &batches {
+            let bytes = batch.column(0).to_data().get_slice_memory_size().unwrap();
+            assert!(bytes < PORTION_BYTES + PORTION_BYTES / 8, "{bytes} bytes of {}", rows.schema());
+        }
+        assert_eq!(concat_batches(&rows.schema(), &batches).unwrap().columns(), rows.columns());
+    }
 }

@@ -40,7 +40,8 @@ pub(super) struct Usual {
     serial: u64,
     /// The objects and the places of the keys that have no column.
     strangers: Vec<(u64, usize, usize)>,
-    /// How many items of lists are objects.
+    /// How many items its lists have, and how many of them are objects.
+    pub(super) items: usize,
     pub(super) objects: usize,
     /// How many records are not tried, and how many after the next failure.
     pause: (u32, u32),
@@ -77,7 +78,7 @@ impl Usual {
         }
         self.exact.clear();
         self.strangers.clear();
-        self.objects = 0;
+        (self.items, self.objects) = (0, 0);
         let mut read = || {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
@@ -230,6 +231,7 @@ impl Usual {
                 (b']', bracket) => {
                     slot.put(at, Cell::Whole(number as i128 + 1));
                     slot.items += number + 1;
+                    self.items += number + 1;
                     return Some(bracket + 1);
                 }
                 _ => break,
