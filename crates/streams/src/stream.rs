@@ -388,3 +388,7 @@ impl Stream {
         Ok(self.0.log.close()?)
     }
 }
+
+#[cfg(test)]
+#[path = "../tests/unit/timers.rs"]
+mod timers;

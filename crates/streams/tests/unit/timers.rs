@@ -1,0 +1,235 @@
+//! Tests when the conditions of a stream come and go, on a clock that is moved by hand. The test takes the steps
+//! that the daemon's tasks would take, and each timer is tried just before and at its end.
+
+use std::time::UNIX_EPOCH;
+
+use bytes::Bytes;
+use chunk_store::{Created, Place};
+use host::sim::{ManualClock, SimDisk};
+use rtrans::{Options, Threads, TypeNo};
+use sealer::{Plan, Store};
+
+use super::*;
+use crate::output::{Event, PlanSource, Sealing, Turn};
+
+const MOMENT: Duration = Duration::from_millis(1);
+
+/// A store that counts its requests, and refuses writes on demand.
+#[derive(Debug)]
+struct Bucket {
+    objects: Store,
+    requests: Mutex<u64>,
+    /// Set while writes fail. It says whether that failure may pass.
+    refusal: Mutex<Option<bool>>,
+}
+
+impl Bucket {
+    fn asked(&self) -> &dyn Place {
+        *locked(&self.requests) += 1;
+        self.objects.place()
+    }
+
+    fn written(&self) -> Result<&dyn Place, sealer::Error> {
+        match *locked(&self.refusal) {
+            Some(is_transient) => Err(sealer::Error::Store { what: "no writes".to_owned(), is_transient }),
+            None => Ok(self.asked()),
+        }
+    }
+}
+
+impl Place for Bucket {
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), sealer::Error> {
+        self.written()?.put(name, bytes)
+    }
+
+    fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, sealer::Error> {
+        self.written()?.put_new(name, bytes)
+    }
+
+    fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, sealer::Error> {
+        self.asked().get(name, bytes_max)
+    }
+
+    fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, sealer::Error> {
+        self.asked().list(directory, after)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), sealer::Error> {
+        self.written()?.remove(name)
+    }
+}
+
+/// The plan of a dataset whose chunks have ten records.
+#[derive(Debug)]
+struct TenEach(Arc<Bucket>);
+
+impl PlanSource for TenEach {
+    fn plan(&self) -> Result<Plan, sealer::Error> {
+        Plan::parse(
+            "dataset = 'd'\nstore = 'file:///nowhere'\nnumbering = 'one-per-block'\nfinality = { lag = 0 }\n\
+             cut = { records = 10 }\ntable = [{ file = 't.parquet', columns = [{ name = 'n', type = 'i64' }] }]",
+        )
+    }
+
+    fn store(&self, _: &Plan) -> Result<Store, sealer::Error> {
+        Ok(Store::of("memory://bucket", Arc::clone(&self.0) as Arc<dyn Place>))
+    }
+
+    fn is_store_trusted(&self) -> bool {
+        true
+    }
+
+    fn report(&self, _: Event<'_>) {}
+}
+
+struct World {
+    time: ManualClock,
+    bucket: Arc<Bucket>,
+    stream: Stream,
+}
+
+impl World {
+    fn new(sealing: Sealing) -> World {
+        let (time, disk) = (ManualClock::new(UNIX_EPOCH + Duration::from_hours(1)), SimDisk::new(1).disk());
+        drop(
+            Log::open_on(&disk, &time.clock(), Options { threads: Threads::None, ..Options::default() })
+                .unwrap(),
+        );
+        let objects = Store::on_disk("memory://objects", &SimDisk::new(2).disk()).unwrap();
+        let bucket = Arc::new(Bucket { objects, requests: Mutex::new(0), refusal: Mutex::new(None) });
+        let stream = Stream::new(Home::Simulated(disk), &Scratch::in_memory(1 << 20), &time.clock());
+        stream.log().writer().unwrap();
+        let world = World { time, bucket, stream };
+        world.seal(sealing);
+        world.after(Duration::ZERO);
+        world
+    }
+
+    fn seal(&self, sealing: Sealing) {
+        let source = Arc::new(TenEach(Arc::clone(&self.bucket)));
+        let outputs = vec![OutputSettings { name: "d".to_owned(), source, sealing }];
+        self.stream.configure(StreamSettings { outputs, ..StreamSettings::default() });
+    }
+
+    fn output(&self) -> Arc<Output> {
+        self.stream.outputs().pop().unwrap()
+    }
+
+    fn append(&self, count: usize, record: &str) {
+        for _ in 0..count {
+            self.stream.log().writer().unwrap().append(TypeNo(0), record.as_bytes()).unwrap();
+        }
+    }
+
+    /// Lets time pass, takes one step of each task, and returns the conditions.
+    fn after(&self, time: Duration) -> Vec<Concern> {
+        self.time.advance(time);
+        self.output().take_turn();
+        self.output().take_look();
+        self.stream.take_look();
+        self.stream.health().iter().map(|condition| condition.concern).collect()
+    }
+
+    /// Checks that the conditions change after exactly this long, counted from the next steps.
+    #[track_caller]
+    fn expect_change(&self, from: &[Concern], time: Duration, to: &[Concern]) {
+        assert_eq!(self.after(Duration::ZERO), from);
+        assert_eq!(self.after(time.saturating_sub(MOMENT)), from, "it has come early");
+        assert_eq!(self.after(MOMENT), to);
+    }
+
+    fn requests(&self) -> u64 {
+        *locked(&self.bucket.requests)
+    }
+}
+
+const FITTING: &str = r#"{"n":1}"#;
+
+#[test]
+fn a_sealer_whose_writes_fail_is_stuck_after_eight_seconds_and_until_one_succeeds() {
+    let world = World::new(Sealing::Here);
+    *locked(&world.bucket.refusal) = Some(true);
+    world.append(10, FITTING);
+    world.expect_change(&[], Duration::from_secs(8), &[Concern::SealerStuck]);
+    assert_eq!(world.output().snapshot().unwrap().rows("t"), 10);
+    *locked(&world.bucket.refusal) = None;
+    assert_eq!(world.after(Duration::ZERO), []);
+    assert_eq!(world.stream.backlogs()[0].records, 0);
+}
+
+#[test]
+fn a_sealer_that_has_failed_for_good_pauses_twice_as_long_each_time_up_to_a_minute() {
+    let world = World::new(Sealing::Here);
+    *locked(&world.bucket.refusal) = Some(false);
+    world.append(10, FITTING);
+    for seconds in [5, 10, 20, 40, 60, 60] {
+        assert_eq!(world.output().take_turn(), Turn::After(Duration::from_secs(seconds)));
+    }
+    assert_eq!(world.after(Duration::ZERO), [Concern::SealerFailing]);
+    *locked(&world.bucket.refusal) = None;
+    assert_eq!(world.after(Duration::ZERO), []);
+}
+
+#[test]
+fn a_bucket_without_a_due_chunk_is_asked_every_ten_minutes_and_every_minute_under_queries() {
+    let world = World::new(Sealing::Here);
+    for (is_queried, every) in [(false, Duration::from_mins(10)), (true, Duration::from_mins(1))] {
+        let before = world.requests();
+        world.append(4, FITTING);
+        if is_queried {
+            world.output().snapshot().unwrap();
+        }
+        world.time.advance(every.saturating_sub(MOMENT));
+        world.output().take_look();
+        assert_eq!(world.requests(), before);
+        world.time.advance(MOMENT);
+        world.output().take_look();
+        assert!(world.requests() > before);
+    }
+}
+
+#[test]
+fn a_chunk_that_nobody_seals_is_a_pile_after_eight_seconds_and_fewer_records_are_none() {
+    let world = World::new(Sealing::Elsewhere);
+    world.append(9, FITTING);
+    world.expect_change(&[], Duration::from_secs(30), &[]);
+    world.append(1, FITTING);
+    world.expect_change(&[], Duration::from_secs(8), &[Concern::RecordsUnsealed]);
+    world.seal(Sealing::Here);
+    assert_eq!(world.after(Duration::ZERO), []);
+}
+
+#[test]
+fn a_rejected_record_is_a_condition_for_ten_minutes_without_a_query() {
+    let world = World::new(Sealing::Here);
+    world.append(9, FITTING);
+    world.append(1, r#"{"n":{"was":"a number"}}"#);
+    world.expect_change(&[Concern::RecordsRejected], Duration::from_mins(10), &[]);
+}
+
+#[test]
+fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_ten_seconds() {
+    for (role, time, concern) in [
+        (Role::Follower, Duration::from_mins(5), Concern::ConsumerStuck),
+        (Role::Relay, Duration::from_secs(10), Concern::RelayStuck),
+    ] {
+        let world = World::new(Sealing::Here);
+        let log = world.stream.reader().unwrap();
+        register(&log, "still", role).unwrap();
+        world.expect_change(&[], 2 * time, &[]);
+        world.append(1, FITTING);
+        world.expect_change(&[], time, &[concern]);
+        log.consumer("still").unwrap().commit(log.last().unwrap()).unwrap();
+        assert_eq!(world.after(Duration::ZERO), []);
+    }
+}
+
+#[test]
+fn a_consumer_that_keeps_records_beyond_their_age_is_stuck_after_ten_seconds_and_is_named() {
+    let world = World::new(Sealing::Here);
+    world.stream.change_and_wait(Change::Keep(vec![Keep::parse("1s").unwrap()])).unwrap();
+    register(&world.stream.reader().unwrap(), "mailer", Role::Follower).unwrap();
+    world.append(10, FITTING);
+    world.expect_change(&[], Duration::from_secs(10), &[Concern::ConsumerStuck]);
+    assert_eq!(world.stream.health()[0].consumer.as_deref(), Some("mailer"));
+}
