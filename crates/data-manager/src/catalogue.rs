@@ -422,7 +422,7 @@ fn told_lease(lease: Lease, outcome: Option<std::result::Result<(), (ErrorKind, 
     }
 }
 
-#[cfg(all(test, feature = "interleavings"))]
+#[cfg(test)]
 #[path = "../tests/unit/interleavings.rs"]
 mod interleavings;
 

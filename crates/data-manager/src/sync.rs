@@ -1,19 +1,19 @@
-//! Locks, atomics and `ArcSwap`, as the hold uses them. The `interleavings` tests replace them by versions
-//! that a test scheduler controls. The code that uses them is the same.
+//! Locks, atomics and `ArcSwap`, as the hold uses them. In this crate's unit tests, a scheduler can take
+//! them over to try interleavings. The code that uses them is the same.
 
-#[cfg(not(all(test, feature = "interleavings")))]
+#[cfg(not(test))]
 pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, atomic};
 
-#[cfg(not(all(test, feature = "interleavings")))]
+#[cfg(not(test))]
 pub(crate) use arc_swap::ArcSwap;
-#[cfg(all(test, feature = "interleavings"))]
-pub(crate) use shuttle::sync::{Condvar, Mutex, MutexGuard, atomic};
+#[cfg(test)]
+pub(crate) use test_locks::{Condvar, Mutex, MutexGuard, atomic};
 
-#[cfg(all(test, feature = "interleavings"))]
+#[cfg(test)]
 pub(crate) use self::scheduled::ArcSwap;
 pub(crate) use self::uncontrolled::{PlainMutex, lock};
 
-/// For locks that the `interleavings` tests do not control.
+/// For locks that the scheduler does not control.
 mod uncontrolled {
     use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -25,9 +25,8 @@ mod uncontrolled {
     }
 }
 
-/// The scheduler runs all threads of a test on one thread, and chooses at each operation of these types which
-/// of them continues. These types panic outside the `interleavings` tests.
-#[cfg(all(test, feature = "interleavings"))]
+/// The scheduler knows no `ArcSwap`, so this one is made of a lock that it knows.
+#[cfg(test)]
 mod scheduled {
     use std::sync::Arc;
 

@@ -549,6 +549,6 @@ fn remove_unpublished(disk: &Disk) -> Result<(), Error> {
     Ok(())
 }
 
-#[cfg(all(test, feature = "interleavings"))]
+#[cfg(test)]
 #[path = "../tests/unit/interleavings.rs"]
 mod interleavings;

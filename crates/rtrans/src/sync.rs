@@ -1,15 +1,10 @@
-//! The locks, atomics and threads of group commit. They are those of the standard library, except in the
-//! tests of the feature `interleavings`, where a scheduler replaces them.
+//! The locks, atomics and threads of group commit. They are those of the standard library, except in this
+//! crate's unit tests, where a scheduler can take them over to try interleavings.
 
-#[cfg(not(all(test, feature = "interleavings")))]
+#[cfg(not(test))]
 pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, atomic};
-#[cfg(not(all(test, feature = "interleavings")))]
+#[cfg(not(test))]
 pub(crate) use std::thread;
 
-/// The scheduler runs all threads of a test on one thread. At each operation of these types it chooses which
-/// thread continues. The types work only in the tests in `interleavings`, and panic everywhere else.
-#[cfg(all(test, feature = "interleavings"))]
-pub(crate) use shuttle::{
-    sync::{Condvar, Mutex, MutexGuard, atomic},
-    thread,
-};
+#[cfg(test)]
+pub(crate) use test_locks::{Condvar, Mutex, MutexGuard, atomic, thread};

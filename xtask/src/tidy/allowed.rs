@@ -349,6 +349,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "waits as long as a source asks before the next try of a listing",
     },
     Allowed {
+        file: "tools/test-locks/src/",
+        kinds: &[Locks, Spawns, Clocks],
+        reason: "the locks and threads of unit tests, which a scheduler can take over",
+    },
+    Allowed {
         file: "tools/origin/src/connection.rs",
         kinds: &[Clocks],
         reason: "a server: connections end by their time",
@@ -649,7 +654,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "xtask/src/test.rs",
         kinds: &[Spawns],
-        reason: "packages are installed while clippy runs",
+        reason: "packages are installed while clippy runs, and tests that wait run beside the others",
     },
     Allowed { file: "xtask/src/steps.rs", kinds: &[Clocks], reason: "reports how long each step took" },
     Allowed {

@@ -17,8 +17,12 @@ const CRATES: &[Crate] = &[
     Crate { name: "host", uses: &[], uses_in_tests: &[] },
     Crate { name: "connections", uses: &[], uses_in_tests: &[] },
     Crate { name: "buckets", uses: &["connections"], uses_in_tests: &[] },
-    Crate { name: "data-manager", uses: &["buckets", "host", "connections"], uses_in_tests: &["origin"] },
-    Crate { name: "rtrans", uses: &["host"], uses_in_tests: &[] },
+    Crate {
+        name: "data-manager",
+        uses: &["buckets", "host", "connections"],
+        uses_in_tests: &["origin", "test-locks"],
+    },
+    Crate { name: "rtrans", uses: &["host"], uses_in_tests: &["test-locks"] },
     Crate { name: "chunk-store", uses: &["buckets", "host", "rtrans"], uses_in_tests: &[] },
     Crate { name: "fleet", uses: &["chunk-store", "host"], uses_in_tests: &[] },
     Crate { name: "intake", uses: &[], uses_in_tests: &[] },
@@ -39,6 +43,7 @@ const CRATES: &[Crate] = &[
         uses_in_tests: &[],
     },
     Crate { name: "origin", uses: &[], uses_in_tests: &[] },
+    Crate { name: "test-locks", uses: &[], uses_in_tests: &[] },
     Crate {
         name: "demo",
         uses: &[

@@ -14,7 +14,7 @@ mod sweep;
 mod walk;
 mod world;
 
-use host::sim::Fault;
+use host::sim::{Fault, repetitions};
 
 use sweep::{SCENES, cut_power_at_every_call, fail_every_call};
 use walk::Walk;
@@ -22,16 +22,13 @@ use walk::Walk;
 /// The steps of one walk.
 const STEPS_PER_SEED: u64 = 2_000;
 
-/// The total number of steps, unless `LOGHOLD_STEPS` sets another.
-const STEPS: u64 = 100_000;
-
 fn number_from(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
 #[test]
 fn any_sequence_of_calls_faults_and_crashes_ends_in_what_the_last_calls_said() {
-    let steps = number_from("LOGHOLD_STEPS").unwrap_or(STEPS);
+    let steps = number_from("LOGHOLD_STEPS").unwrap_or(repetitions(6_000, 100_000));
     let seeds = match number_from("LOGHOLD_SEED") {
         Some(seed) => seed..seed + 1,
         None => 1..1 + steps.div_ceil(STEPS_PER_SEED),
@@ -49,7 +46,7 @@ fn the_same_seed_tells_the_same_story() {
         walk.run(1_000);
         walk.story
     };
-    for seed in 1..=8 {
+    for seed in 1..=repetitions(1, 8) {
         println!("LOGHOLD_SEED={seed}");
         let (one, other) = (story(seed), story(seed));
         for (one, other) in one.iter().zip(&other) {
@@ -62,7 +59,7 @@ fn the_same_seed_tells_the_same_story() {
 #[test]
 fn a_power_cut_at_any_disk_call_breaks_no_promise() {
     for scene in &SCENES {
-        let calls = cut_power_at_every_call(scene, 3);
+        let calls = cut_power_at_every_call(scene, repetitions(1, 3));
         println!("{}: {calls} calls", scene.name);
     }
 }

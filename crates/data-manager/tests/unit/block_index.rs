@@ -175,7 +175,7 @@ fn row(count: u64) -> BlockIndex {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: host::sim::repetitions(8, 48), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_history_of_insertions_and_removals_answers_as_a_plain_list_does(

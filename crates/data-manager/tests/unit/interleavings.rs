@@ -1,13 +1,14 @@
 //! Tests of pins, deletions and publications under a scheduler that tries many thread orders. The catalogue,
 //! its state, its snapshots and its pins are the real ones; the test plays the loop, the publisher and the
 //! disk. There are no real threads and no real time. The schedule of a failure is printed, and can be
-//! replayed with `shuttle::replay`.
+//! replayed with `shuttle::replay` within `test_locks::scheduled`.
 
 use std::collections::HashSet;
 use std::path::Path;
 use std::time::SystemTime;
 
 use host::TimeSource;
+use host::sim::repetitions;
 use shuttle::thread;
 use url::Url;
 
@@ -20,8 +21,6 @@ use crate::sync::atomic::{AtomicBool, Ordering};
 
 const ID: ChunkId = [3; 32];
 const DATASET: DatasetId = [1; 32];
-/// The number of schedules in which each test runs.
-const SCHEDULES: usize = 3_000;
 /// The number of forced thread switches in the scheduler that looks for rare orders.
 const DEPTH: usize = 4;
 
@@ -174,8 +173,11 @@ fn told_in_many_orders(tellers: &[fn(&World)], check: fn(&World)) {
         world.story(tellers.clone());
         check(&world);
     };
-    shuttle::check_random(story.clone(), SCHEDULES);
-    shuttle::check_pct(story, SCHEDULES, DEPTH);
+    let schedules = repetitions(300, 3_000);
+    test_locks::scheduled(|| {
+        shuttle::check_random(story.clone(), schedules);
+        shuttle::check_pct(story, schedules, DEPTH);
+    });
 }
 
 #[test]

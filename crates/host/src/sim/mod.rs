@@ -8,6 +8,7 @@ mod fault;
 mod media;
 mod names;
 mod random;
+mod repetitions;
 mod state;
 
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use fault::Plan;
 pub use fault::{Fault, Times};
 use media::SimMedia;
 pub use random::Random;
+pub use repetitions::repetitions;
 use state::State;
 
 /// The path of the root of every simulated disk.

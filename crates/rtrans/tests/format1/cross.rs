@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use host::Disk;
+use host::sim::repetitions;
 
 use super::super::{SegmentSet, open};
 use super::support::{Dice, Found, Item, read_all, read_in_runs, write};
@@ -54,7 +55,9 @@ const GEOMETRIES: [(u32, u32, u64, u32); 5] =
     [(1000, 64, 20 << 20, 64), (3, 2, 100, 16), (1, 1, 64, 64), (7, 5, 4096, 1), (10, 3, 1000, 128)];
 
 /// The number of logs of each kind.
-const SEEDS: u64 = 20;
+fn seeds() -> u64 {
+    repetitions(3, 20)
+}
 
 /// Returns the lists of several logs, by the names at their heads.
 fn lists(said: &str) -> Vec<(&str, String)> {
@@ -100,7 +103,7 @@ fn an_independent_reader_finds_no_fault_with_what_we_write_in_any_geometry() {
                 ..Parameters::format_1()
             };
             let place = tempfile::tempdir().unwrap();
-            let paths: Vec<PathBuf> = (0..SEEDS).map(|seed| place.path().join(seed.to_string())).collect();
+            let paths: Vec<PathBuf> = (0..seeds()).map(|seed| place.path().join(seed.to_string())).collect();
             let written: Vec<Vec<Item>> = (0u64..)
                 .zip(&paths)
                 .map(|(seed, path)| write_random(path, &parameters, seed * 31 + number as u64))
@@ -197,7 +200,7 @@ fn what_independent_writers_write_is_read_in_every_layout() {
 fn what_independent_writers_write_with_entries_of_36_and_of_40_bytes_is_read_in_any_geometry() {
     for layout in ["plain", "plain40", "ruby", "untyped"] {
         for (geometry, compress) in (0..5).flat_map(|geometry| [(geometry, 0), (geometry, 1)]) {
-            check_foreign(layout, geometry, compress, (100, 99 + SEEDS), 14);
+            check_foreign(layout, geometry, compress, (100, 99 + seeds()), 14);
         }
     }
 }

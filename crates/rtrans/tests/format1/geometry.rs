@@ -28,7 +28,7 @@ fn numbers() -> impl Strategy<Value = u32> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(100_000) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(host::sim::repetitions(5_000, 100_000)) })]
 
     #[test]
     fn a_position_counts_back_to_its_id(id in ids(), per_file in numbers(), files in numbers()) {

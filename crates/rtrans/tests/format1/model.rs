@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use host::sim::SimDisk;
+use host::sim::{SimDisk, repetitions};
 
 use super::super::{Opened, SegmentSet, Writer};
 use super::support::{Dice, Found, Item, read_all, read_in_runs, reopen, write};
@@ -141,7 +141,10 @@ impl World {
 
 #[test]
 fn a_log_is_a_list_of_records_whatever_is_done_to_it() {
-    let seeds = std::env::var("RTRANS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(150);
+    let seeds = std::env::var("RTRANS_SEEDS")
+        .ok()
+        .and_then(|seeds| seeds.parse().ok())
+        .unwrap_or(repetitions(30, 150));
     for seed in 0..seeds {
         let mut world = World::new(seed);
         for _ in 0..60 {

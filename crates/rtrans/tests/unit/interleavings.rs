@@ -1,10 +1,10 @@
 //! Tests the group commit under a scheduler that tries many orders of its steps. The log is the real one, on
 //! a simulated disk. There are no real threads and no real time. The schedule of a failure is printed, and
-//! can be replayed with `shuttle::replay`.
+//! can be replayed with `shuttle::replay` within `test_locks::scheduled`.
 
 use std::time::SystemTime;
 
-use host::sim::{ManualClock, SimDisk};
+use host::sim::{ManualClock, SimDisk, repetitions};
 use shuttle::rand::RngCore;
 
 use super::*;
@@ -12,8 +12,6 @@ use crate::options::WhenFull;
 use crate::parameters::Parameters;
 use crate::sync::thread;
 
-/// The number of schedules in which each test runs.
-const SCHEDULES: usize = 1_000;
 /// The number of forced thread switches in the scheduler that looks for rare orders.
 const DEPTH: usize = 4;
 const TYPE: TypeNo = TypeNo(7);
@@ -123,8 +121,11 @@ fn join<T>(threads: Vec<thread::JoinHandle<T>>) -> Vec<T> {
 }
 
 fn explore(scenario: impl Fn() + Copy + Send + Sync + 'static) {
-    shuttle::check_random(scenario, SCHEDULES);
-    shuttle::check_pct(scenario, SCHEDULES, DEPTH);
+    let schedules = repetitions(200, 1_000);
+    test_locks::scheduled(|| {
+        shuttle::check_random(scenario, schedules);
+        shuttle::check_pct(scenario, schedules, DEPTH);
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_select::concat::concat_batches;
-use host::sim::Random;
+use host::sim::{Random, repetitions};
 use rtrans::{RecordRef, TransId, TypeNo};
 
 use super::*;
@@ -115,7 +115,8 @@ fn random_object(random: &mut Random, values: &[&str], count: u64, depth: u64) -
 #[test]
 fn random_records_come_back_from_their_rows_whatever_the_cuts_and_the_pins() {
     let (all, mut widenings): (Vec<&str>, usize) = (VALUES.split_whitespace().collect(), 0);
-    for seed in 0..400 {
+    let seeds = repetitions(80, 400);
+    for seed in 0..seeds {
         let mut random = Random::new(seed);
         // With few values, more of them meet a column that takes them.
         let values: Vec<&str> =
@@ -141,7 +142,7 @@ fn random_records_come_back_from_their_rows_whatever_the_cuts_and_the_pins() {
         let (pinned, rows) = fold(pinned, &rebuilt(&shape, &rows), &mut || random.below(8) == 0);
         expect_all(&pinned, &rows);
     }
-    assert!(widenings > 50, "only {widenings} columns were widened");
+    assert!(8 * widenings as u64 > seeds, "only {widenings} columns were widened");
 }
 
 #[test]
@@ -326,7 +327,8 @@ fn a_usual_record_makes_the_row_that_the_general_way_makes() {
         "-0.0 123456789012345 1234567890123456 0.000001234 -12.50 01 1. - nul tru 1e \"\\ud800\" \"é\" false";
     let (all, mut usual): (Vec<&str>, usize) =
         (VALUES.split_whitespace().chain(more.split(' ')).collect(), 0);
-    for seed in 0..1500 {
+    let seeds = repetitions(300, 1500);
+    for seed in 0..seeds {
         let mut random = Random::new(seed);
         let values: Vec<&str> = (0..2 + seed % 5).map(|_| pick(&mut random, &all)).collect();
         let kinds = ["text", "json", "bool", "long", "double", "decimal(20,2)", "date", "time", "local_time"];
@@ -345,5 +347,5 @@ fn a_usual_record_makes_the_row_that_the_general_way_makes() {
         let [one, other] = both.map(Rows::into_shape);
         assert_eq!(one, other, "seed {seed}");
     }
-    assert!(usual > 10_000, "only {usual} records were usual");
+    assert!(3 * usual as u64 > 20 * seeds, "only {usual} records were usual");
 }

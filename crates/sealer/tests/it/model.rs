@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use host::sim::Random;
+use host::sim::{Random, repetitions};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{Compaction, Line, Plan, Reading, compact};
 
 use crate::world::{World, Wrong, plan, records};
 
-const WALKS: u64 = 60;
 const STEPS: usize = 60;
 
 struct Walk {
@@ -172,7 +171,9 @@ impl Walk {
 #[test]
 fn any_walk_of_appends_forks_seals_crashes_trims_and_compactions_reads_as_the_list_says() {
     let named = std::env::var("LOGHOLD_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seeds = named.map_or(0..WALKS, |seed: u64| seed..seed + 1);
+    // The walks come in dozens.
+    let dozens = repetitions(1, 5);
+    let seeds = named.map_or(0..12 * dozens as u64, |seed: u64| seed..seed + 1);
     let (mut chunks, mut compactions, mut trimmed) = (0, 0, 0);
     for seed in seeds {
         let mut walk = Walk::new(seed);
@@ -194,6 +195,9 @@ fn any_walk_of_appends_forks_seals_crashes_trims_and_compactions_reads_as_the_li
         trimmed += usize::from(walk.log().first().is_none_or(|first| first.get() > 1));
     }
     if named.is_none() {
-        assert!(chunks > 500 && compactions > 20 && trimmed > 5, "{chunks} {compactions} {trimmed}");
+        assert!(
+            chunks > 100 * dozens && compactions > 4 * dozens && trimmed > dozens,
+            "{chunks} {compactions} {trimmed}"
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Tests a table that shapes itself in a store: over chunks, compactions, pins and failures.
 
-use host::sim::{Random, SimDisk};
+use host::sim::{Random, SimDisk, repetitions};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{
     Compaction, Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Plan, Scratch, SealedTables,
@@ -219,7 +219,7 @@ fn a_store_keeps_the_kind_of_columns_that_it_began_with() {
 
 #[test]
 fn a_table_that_was_kept_up_through_seals_rollbacks_and_pins_equals_one_that_is_read_anew() {
-    for seed in 0..12 {
+    for seed in 0..repetitions(3, 12) {
         let (world, mut random) = (World::new(seed), Random::new(seed));
         let (log, store, scratch) = (world.log(), world.memory.store(), Scratch::in_memory(64 << 20));
         let open = || LiveTables::new(auto(7, ""), &store, &scratch, &world.time.clock());

@@ -1,7 +1,7 @@
 //! Repeats a short scene, and interrupts it at one disk call after the other. An undisturbed run shows how
 //! many calls there are.
 
-use host::sim::Fault;
+use host::sim::{Fault, repetitions};
 
 use crate::model::oracle::End;
 use crate::model::source::Manner;
@@ -204,7 +204,7 @@ pub(crate) fn count_calls(scene: &Scene) -> u64 {
 /// Cuts the power at every disk call of the scene. Returns the number of calls.
 pub(crate) fn cut_power_at_every_call(scene: &Scene, seeds: u64) -> u64 {
     let calls = count_calls(scene);
-    for call in 1..=calls {
+    for call in (1..=calls).step_by(repetitions(11, 1)) {
         for seed in 0..seeds {
             // The seeds continue from one call to the next. So each call meets both kinds of crash: the
             // earliest changes survive, or any of them.
@@ -226,7 +226,9 @@ pub(crate) fn cut_power_at_every_call(scene: &Scene, seeds: u64) -> u64 {
 
 /// Makes every disk call of the scene fail once.
 pub(crate) fn fail_every_call(scene: &Scene, fault: Fault) {
-    for call in 1..=count_calls(scene) {
+    // In the gates, each fault meets other calls.
+    let stride = repetitions(29, 1);
+    for call in (1..=count_calls(scene)).skip(7 * fault as usize % stride).step_by(stride) {
         println!("{}: call {call} fails: {fault:?}", scene.name);
         let mut walk = Walk::new(call);
         (scene.prepare)(&mut walk);

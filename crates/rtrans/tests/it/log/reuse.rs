@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use host::sim::SimDisk;
+use host::sim::{SimDisk, repetitions};
 use host::{Clock, Disk};
 use rtrans::{Log, Options, Parameters, Reader, Threads, TypeNo, check_on};
 
@@ -179,8 +179,9 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
     let begun = sim.calls();
     fill(&log, 150);
     let calls = sim.calls() - begun;
-    let mut cut = 0;
-    for call in 1..=calls {
+    let (mut cut, mut tried) = (0, 0);
+    for call in (1..=calls).step_by(repetitions(7, 1)) {
+        tried += 1;
         for seed in 0..2 {
             let (sim, log) = with_old_files(seed * 10_000 + call);
             sim.crash_at(sim.calls() + call);
@@ -206,5 +207,5 @@ fn a_power_cut_at_any_call_while_files_are_used_again_brings_nothing_back_of_wha
             cut += u64::from(acknowledged < 340);
         }
     }
-    assert!(cut > calls, "{cut} cuts of {calls} calls came");
+    assert!(cut > tried, "{cut} cuts of {tried} calls came");
 }

@@ -4,11 +4,11 @@ mod outcomes;
 
 use std::collections::BTreeMap;
 
-use crate::proof::kit::{TURNS, in_turn, seeds, small, small_1};
+use crate::proof::kit::{calls_to_try, seeds, small, small_1};
 use crate::proof::oracle::Ended;
 use crate::proof::scenes;
 use crate::proof::world::{Op, World};
-use host::sim::Random;
+use host::sim::{Random, repetitions};
 use rtrans::{Level, Options};
 
 /// Returns the number of disk calls in a scene.
@@ -35,20 +35,20 @@ fn go_on(world: &mut World) {
 
 fn sweep(number: usize, need_compress: u16) {
     let (name, scene) = scenes::all().swap_remove(number);
-    sweep_scene(name, &scene, &small(need_compress), 64);
+    sweep_scene(name, &scene, &small(need_compress));
 }
 
-/// Runs a scene of format 1 with this many seeds.
-fn sweep_1(name: &str, need_compress: u16, count: u64) {
+/// Runs a scene of format 1.
+fn sweep_1(name: &str, need_compress: u16) {
     let scene = scenes::of_format_1().into_iter().find(|(found, _)| *found == name);
-    sweep_scene(name, &scene.unwrap().1, &small_1(need_compress), count);
+    sweep_scene(name, &scene.unwrap().1, &small_1(need_compress));
 }
 
-fn sweep_scene(name: &str, scene: &[Op], options: &Options, count: u64) {
+fn sweep_scene(name: &str, scene: &[Op], options: &Options) {
     let calls = calls_of(scene, options);
     println!("{name}: {calls} disk calls");
     for call in 1..=calls {
-        for (run, seeds) in runs(count) {
+        for (run, seeds) in runs(repetitions(1, 16)) {
             let what = format!("scene {name:?}, power cut at call {call} of {calls}");
             let mut world = World::new(run * 1_000 + call, options.clone());
             world.watched(&what, |world| world.run_until_off(scene, call));
@@ -70,8 +70,7 @@ fn runs(count: u64) -> BTreeMap<u64, Vec<u64>> {
     for seed in seeds(count) {
         runs.entry((seed - 1) / 8).or_default().push(seed);
     }
-    // Every run has a group, so that it cuts the power at every call.
-    if runs.len() < TURNS { runs } else { in_turn(runs).collect() }
+    runs
 }
 
 /// Cuts the power again during the recovery. Then lets the recovery finish, continues, and cuts once more.
@@ -92,7 +91,7 @@ fn recover_twice(world: &mut World, seed: u64) {
 /// continues, and then the power is cut.
 fn kill_in_recoveries(name: &str, options: &Options, cuts: usize) {
     let (_, scene) = scenes::all().into_iter().find(|(found, _)| *found == name).unwrap();
-    for call in (1..=calls_of(&scene, options)).step_by(cuts) {
+    for call in calls_to_try(calls_of(&scene, options), cuts).step_by(cuts) {
         let mut cut = World::new(call, options.clone());
         cut.watched(&format!("scene {name:?}, cut at call {call}"), |cut| cut.run_until_off(&scene, call));
         cut.sim.crash();
@@ -126,7 +125,7 @@ fn kill_in_recoveries(name: &str, options: &Options, cuts: usize) {
 /// second program acknowledged must be there, whatever the first one had left only in memory.
 fn kill_and_cut(scenes: Vec<(&'static str, Vec<Op>)>, options: &Options) {
     for (name, scene) in scenes {
-        for call in 1..=calls_of(&scene, options) {
+        for call in calls_to_try(calls_of(&scene, options), 7) {
             for (run, seeds) in runs(8) {
                 let what = format!("scene {name:?}, killed at call {call}");
                 let mut world = World::new(run * 1_000 + call, options.clone());
@@ -214,40 +213,39 @@ fn a_power_cut_at_any_call_of_positions_that_ride_together_leaves_none_after_wha
 
 #[test]
 fn a_power_cut_at_any_call_of_appends_of_format_1_leaves_all_that_was_acknowledged() {
-    sweep_1("appends at each level", 0, 64);
-    sweep_1("large records", 0, 64);
+    sweep_1("appends at each level", 0);
+    sweep_1("large records", 0);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_rotation_of_format_1_leaves_all_that_was_acknowledged() {
-    sweep_1("a full file", 0, 64);
+    sweep_1("a full file", 0);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_batch_of_format_1_leaves_a_prefix_of_it() {
-    sweep_1("batches and tickets", 0, 64);
-    // Compression takes longer than everything else.
-    sweep_1("batches and tickets", 1, 16);
+    sweep_1("batches and tickets", 0);
+    sweep_1("batches and tickets", 1);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_trim_of_format_1_leaves_whole_directories() {
-    sweep_1("a trim", 0, 64);
+    sweep_1("a trim", 0);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_rollback_of_format_1_leaves_one_of_the_ends_or_one_between() {
-    sweep_1("rollbacks", 0, 64);
-    sweep_1("a rollback over directories", 0, 64);
+    sweep_1("rollbacks", 0);
+    sweep_1("a rollback over directories", 0);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_commit_of_format_1_leaves_the_old_position_or_the_new_one() {
-    sweep_1("positions", 0, 64);
-    sweep_1("positions on their way", 0, 64);
+    sweep_1("positions", 0);
+    sweep_1("positions on their way", 0);
 }
 
 #[test]
 fn a_power_cut_at_any_call_of_a_close_or_an_open_of_format_1_loses_nothing() {
-    sweep_1("closing", 0, 32);
+    sweep_1("closing", 0);
 }

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use host::sim::SimDisk;
+use host::sim::{SimDisk, repetitions};
 use host::{Clock, Disk};
 use rtrans::{Error, Level, Log, Options, Reader, Record, TransId, TypeNo};
 
@@ -148,7 +148,7 @@ fn flip_all(need_compress: u16, is_closed: bool) {
     let options = small(need_compress);
     let files = log_of(&options, is_closed);
     // `cargo xtask prove` flips every bit.
-    let stride = usize::try_from(setting("LOGHOLD_FLIP_STRIDE", 61)).unwrap();
+    let stride = usize::try_from(setting("LOGHOLD_FLIP_STRIDE", repetitions(307, 61))).unwrap();
     let mut flips = 0;
     for (path, bytes) in &files {
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

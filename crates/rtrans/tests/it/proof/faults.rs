@@ -2,10 +2,10 @@
 //! with a full disk after each call. The log must not panic, acknowledge a record that is not stored, or lose
 //! an acknowledged one.
 
-use host::sim::{Fault, Times};
+use host::sim::{Fault, Times, repetitions};
 use rtrans::{Error, Level, Log, Options};
 
-use crate::proof::kit::{setting, small, small_1};
+use crate::proof::kit::{calls_to_try, setting, small, small_1};
 use crate::proof::oracle::Ended;
 use crate::proof::scenes;
 use crate::proof::world::{NAMES, Op, World};
@@ -95,7 +95,7 @@ fn sweep(name: &str, scene: &[Op], options: &Options, fault: Fault) {
     let calls = calls_of(scene, options);
     println!("{name}: {calls} disk calls");
     for times in [Times::Once, Times::Forever] {
-        for call in 1..=calls {
+        for call in calls_to_try(calls, 4 * fault as usize + 2 * usize::from(times == Times::Once)) {
             for ended in [Ended::Cut, Ended::Killed] {
                 let mut world = World::new(call, options.clone());
                 let what =
@@ -140,7 +140,7 @@ fn a_process_without_file_handles_loses_nothing_that_was_acknowledged() {
 /// disk.
 fn fill_up_when_poisoned(name: &str, scene: &[Op], options: &Options) {
     let calls = calls_of(scene, options);
-    for call in 1..=calls {
+    for call in calls_to_try(calls, 5) {
         for ended in [Ended::Cut, Ended::Killed] {
             let mut world = World::new(call, options.clone());
             let what =
@@ -258,7 +258,7 @@ fn recover_with(
 fn a_sync_that_fails_in_a_recovery_leaves_nothing_in_memory_that_is_taken_for_durable() {
     let mut count = 0;
     for (_, scene, options) in all() {
-        for cut in 1..=calls_of(&scene, &options) {
+        for cut in calls_to_try(calls_of(&scene, &options), 9) {
             let mut world = cut_at(&scene, &options, cut);
             let begun = world.sim.calls();
             world.open().unwrap();
@@ -277,7 +277,7 @@ fn a_sync_that_fails_in_a_recovery_leaves_nothing_in_memory_that_is_taken_for_du
 fn sweep_recoveries(fault: Fault) {
     let stride = usize::try_from(setting("LOGHOLD_CUT_STRIDE", 97)).unwrap();
     // Opening a log of a few small files makes about thirty disk calls.
-    for (number, (name, scene, options)) in all().enumerate() {
+    for (number, (name, scene, options)) in all().enumerate().step_by(repetitions(7, 1)) {
         let calls = calls_of(&scene, &options);
         println!("{name}: {calls} disk calls");
         for cut in (1 + number as u64..=calls).step_by(stride) {

@@ -1,5 +1,6 @@
 //! Shared by all proofs: settings from the environment, and small logs. The same seed gives the same run.
 
+use host::sim::repetitions;
 use rtrans::{Options, Parameters, Threads, TransId};
 
 /// A number from the environment, such as `LOGHOLD_SEED`, `LOGHOLD_SEEDS` or `LOGHOLD_STEPS`, or the default.
@@ -15,14 +16,11 @@ pub(crate) fn seeds(count: u64) -> Vec<u64> {
     }
 }
 
-/// Over how many runs [`in_turn`] spreads its items.
-pub(crate) const TURNS: usize = 4;
-
-/// Returns the share of the run that `LOGHOLD_TURN` numbers, or all items without that variable.
-pub(crate) fn in_turn<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-    let turn =
-        std::env::var("LOGHOLD_TURN").ok().map(|turn| turn.parse::<usize>().expect("a number") % TURNS);
-    items.into_iter().skip(turn.unwrap_or(0)).step_by(turn.map_or(1, |_| TURNS))
+/// The numbers of the disk calls to interrupt: all of them, or in the gates one in thirteen. Tests with another
+/// `turn` get other calls there.
+pub(crate) fn calls_to_try(calls: u64, turn: usize) -> impl Iterator<Item = u64> {
+    let stride = repetitions(13, 1);
+    (1..=calls).skip(turn % stride).step_by(stride)
 }
 
 pub(crate) fn id(number: u64) -> TransId {

@@ -6,10 +6,7 @@ use rtrans::Level;
 use crate::proof::kit::{seeds, setting, small};
 use crate::proof::oracle::Ended;
 use crate::proof::world::{Op, World};
-use host::sim::Random;
-
-/// The steps of all seeds together. `cargo xtask prove` runs more.
-const STEPS: u64 = 120_000;
+use host::sim::{Random, repetitions};
 
 /// The steps of one log. After them a new one begins.
 const LIFE_STEPS: u64 = 1_500;
@@ -108,7 +105,7 @@ fn end(world: &mut World, call: &Op, random: &mut Random) {
 
 #[test]
 fn any_sequence_of_calls_and_crashes_leaves_what_the_oracle_says() {
-    let steps = setting("LOGHOLD_STEPS", STEPS);
+    let steps = setting("LOGHOLD_STEPS", repetitions(24_000, 120_000));
     let lives = steps.div_ceil(LIFE_STEPS);
     for seed in seeds(lives) {
         live(seed, LIFE_STEPS.min(steps));

@@ -6,13 +6,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use host::sim::{ManualClock, Random, SimDisk};
+use host::sim::{ManualClock, Random, SimDisk, repetitions};
 use rtrans::{Consumer, Consumers, Error, Level, Log, Options, Reader, Record, Retention, TransId, TypeNo};
 
 use crate::proof::kit::{id, seeds, setting, small, small_1};
-
-/// The steps of all seeds together, half of them with each format. `cargo xtask prove` runs more.
-const STEPS: u64 = 100_000;
 
 /// The steps of one log.
 const LIFE_STEPS: u64 = 1_000;
@@ -282,7 +279,8 @@ impl Processes {
 
 #[test]
 fn consumers_of_other_processes_end_up_with_what_the_log_holds() {
-    let steps = setting("LOGHOLD_STEPS", STEPS);
+    // These are the steps of all seeds together, half of them with each format.
+    let steps = setting("LOGHOLD_STEPS", repetitions(15_000, 100_000));
     for seed in seeds(steps.div_ceil(LIFE_STEPS)) {
         let options = if seed % 2 == 0 { small(0) } else { small_1(0) };
         let mut processes = Processes::new(seed, options);

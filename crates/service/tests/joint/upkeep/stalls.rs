@@ -3,6 +3,7 @@
 //! The seeded runs seldom hit these moments, because few of a writer's requests are dangerous.
 
 use chunk_store::{Error, Store};
+use host::sim::repetitions;
 
 use crate::turns::{Fate, Turns};
 use crate::upkeep::GRACE;
@@ -55,24 +56,25 @@ fn stall_after(requests: usize, chunks: usize, work: Work) -> bool {
     has_stalled
 }
 
-fn stall_everywhere(chunks: usize, work: Work) {
-    let stalls = (0..1000).take_while(|requests| stall_after(*requests, chunks, work)).count();
-    assert!((6..1000).contains(&stalls), "the work has made {stalls} requests");
+fn stall_everywhere(chunks: usize, stride: usize, work: Work) {
+    let tried = (0..1000).step_by(stride).take_while(|requests| stall_after(*requests, chunks, work));
+    let stalls = tried.last().map_or(0, |requests| requests + 1);
+    assert!((6..=1000 - stride).contains(&stalls), "the work has made {stalls} requests");
 }
 
 #[test]
 fn a_stalled_merge_brings_no_erased_row_back() {
-    stall_everywhere(16, |site, store| site.keeper(store).step().map(drop));
+    stall_everywhere(16, repetitions(5, 1), |site, store| site.keeper(store).step().map(drop));
 }
 
 #[test]
 fn a_stalled_erasure_succeeds_only_if_its_row_is_gone() {
-    stall_everywhere(2, |site, store| erase(site, store, 2));
+    stall_everywhere(2, 1, |site, store| erase(site, store, 2));
 }
 
 #[test]
 fn a_stalled_sealer_lets_the_log_drop_only_what_the_store_has() {
-    stall_everywhere(2, |site, store| {
+    stall_everywhere(2, 1, |site, store| {
         site.append();
         let sealed = site.sealer(site.plan(0, ""), store).step();
         let position = site.log.position("sealer-0").unwrap().map_or(0, rtrans::TransId::get);

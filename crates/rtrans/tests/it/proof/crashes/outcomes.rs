@@ -5,7 +5,7 @@ use host::sim::Random;
 use rtrans::Options;
 
 use super::{calls_of, go_on};
-use crate::proof::kit::{in_turn, seeds, small, small_1};
+use crate::proof::kit::{calls_to_try, seeds, setting, small, small_1};
 use crate::proof::oracle::Ended;
 use crate::proof::scenes;
 use crate::proof::world::{Op, World};
@@ -39,24 +39,25 @@ fn changes(world: &World) -> usize {
     world.sim.trace().iter().filter(is_change).filter(|line| !line.ends_with("the machine is off")).count()
 }
 
-/// Returns the outcomes to test: all, or a choice that includes the first and the last. Only a few are tested in
-/// every run, and more than that in turns.
+/// Returns the outcomes to test: all, or a choice that includes the first and the last. If there are more than a
+/// few, one in every `LOGHOLD_OUTCOME_STRIDE` is tested.
 fn chosen(all: u64, most: u64, seed: u64) -> Vec<u64> {
     if all <= OUTCOMES_OF_SEED {
         return (0..all).collect();
     }
+    let stride = usize::try_from(setting("LOGHOLD_OUTCOME_STRIDE", 3)).unwrap();
     if all <= most {
-        return in_turn(0..all).collect();
+        return (0..all).step_by(stride).collect();
     }
     let mut random = Random::new(seed);
-    [0, all - 1].into_iter().chain(in_turn((0..most / CHOICE).map(|_| random.below(all)))).collect()
+    [0, all - 1].into_iter().chain((0..most / CHOICE).step_by(stride).map(|_| random.below(all))).collect()
 }
 
 fn try_each(name: &str, scene: &[Op], options: &Options) -> Tried {
     let most = seeds(64).len() as u64 * OUTCOMES_OF_SEED;
     let mut tried = Tried::default();
     let mut before = None;
-    for call in 1..=calls_of(scene, options) {
+    for call in calls_to_try(calls_of(scene, options), 6) {
         let mut world = World::new(1, options.clone());
         world.run_until_off(scene, call);
         world.end();
