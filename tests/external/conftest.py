@@ -21,7 +21,7 @@ from servers import Garage, Moto, OtherMoto, S3sFs
 socketserver.TCPServer.request_queue_size = 1024
 
 # The slowest files come first, so that no worker starts one of them at the end.
-LONGEST_FIRST = ["test_fleet", "test_machines", "test_packages", "test_serve_bucket", "test_progress", "test_engine_versions", "test_log_calls"]
+LONGEST_FIRST = ["test_packages", "test_heal_beside", "test_machines", "test_fleet", "test_engine_versions", "test_guide", "test_upkeep", "test_page_of_streams", "test_seal_real", "test_relay"]
 
 
 def pytest_collection_modifyitems(items):
@@ -31,6 +31,8 @@ def pytest_collection_modifyitems(items):
 
 def pytest_configure(config):
     config.option.tbstyle = "short"
+    config.addinivalue_line("markers", "waits: it mostly waits for a timer, so the gates run it beside the tests that work")
+    config.addinivalue_line("markers", "prove(part): the gates leave it to this part of `cargo xtask prove`")
 
 
 def pytest_terminal_summary(terminalreporter):

@@ -1,8 +1,5 @@
-"""Readers of the bucket `b` that run in a process of their own. Their libraries keep threads for their requests, and
-those would stay in the network of the test that has started them."""
+"""Readers of the bucket `b` that run in a process of their own, which `own_network.apart` starts."""
 
-import concurrent.futures
-import multiprocessing
 import time
 import typing
 from collections.abc import Callable
@@ -15,10 +12,6 @@ import zarr
 
 # The file of a query that has paused.
 paused: list[typing.Any] = []
-
-
-def apart(processes: int = 1) -> concurrent.futures.ProcessPoolExecutor:
-    return concurrent.futures.ProcessPoolExecutor(processes, multiprocessing.get_context("spawn"))
 
 
 def _arrow(address: str) -> typing.Any:

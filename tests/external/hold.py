@@ -24,10 +24,17 @@ def number_of(variable, default):
     return int(os.environ.get(variable, default))
 
 
+def repetitions(short, whole):
+    """Returns `short` in the gates, and `whole` if `LOGHOLD_PROVE` is set. `cargo xtask prove` sets it, and runs each
+    file that calls this."""
+    return whole if "LOGHOLD_PROVE" in os.environ else short
+
+
 def until(condition, what, seconds=WAIT_SECONDS_MAX):
     """Waits for a condition in another process that gives no event. Fails if it takes too long."""
     pause = threading.Event()
-    end = time.monotonic() + seconds
+    first = time.monotonic()
+    end = first + seconds
     while True:
         began = time.monotonic()
         found = condition()
@@ -35,8 +42,8 @@ def until(condition, what, seconds=WAIT_SECONDS_MAX):
             return found
         if time.monotonic() > end:
             raise AssertionError(f"waited {seconds} s in vain: {what}")
-        # A condition that starts a program would otherwise take a whole core from the other tests.
-        pause.wait(min(max(0.005, 2 * (time.monotonic() - began)), 0.2))
+        # A condition that starts a program, or that waits long, would otherwise take a core from the other tests.
+        pause.wait(min(max(0.005, 2 * (time.monotonic() - began), (began - first) / 10), 0.2))
 
 
 def environment(**more):

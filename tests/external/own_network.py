@@ -1,17 +1,23 @@
 """A network with loopback only, because a client that misreads an address would contact the cloud."""
 
+import concurrent.futures
 import contextlib
 import ctypes
 import fcntl
+import multiprocessing
 import os
 import socket
 import struct
+import threading
 from collections.abc import Iterator
 
 import pytest
 
 CLONE_NEWNET = 0x4000_0000
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+
+# Importing these takes longer than most queries. So one process does it, and each reader is a fresh copy of that one.
+PRELOADED = ["pytest", "pyiceberg.catalog.rest", "pyiceberg.io.pyarrow", "pyarrow.dataset", "pyarrow.parquet"]
 
 
 @contextlib.contextmanager
@@ -27,3 +33,26 @@ def loopback_alone() -> Iterator[None]:
             yield
         finally:
             assert libc.setns(before.fileno(), CLONE_NEWNET) == 0
+
+
+@contextlib.contextmanager
+def apart(processes: int = 1) -> Iterator[concurrent.futures.ProcessPoolExecutor]:
+    """Gives new processes in the network of this thread. Engines keep threads for their requests, and in the process
+    of the tests those would stay in the network of the test that has started them."""
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(PRELOADED)
+    network = f"/proc/{os.getpid()}/task/{threading.get_native_id()}/ns/net"
+    with concurrent.futures.ProcessPoolExecutor(processes, context, _join, (network,)) as pool:
+        try:
+            yield pool
+        except BaseException:
+            # The pool would wait for a reader that hangs.
+            for process in multiprocessing.active_children():
+                process.kill()
+            raise
+
+
+def _join(network: str) -> None:
+    if not os.path.samefile(network, "/proc/thread-self/ns/net"):
+        with open(network, "rb") as file:
+            assert ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) == 0

@@ -121,6 +121,7 @@ def test_a_hold_in_a_container_image_is_removed_from_and_healed(binary, hold, fi
     assert contents.check_listed(hold) == contents.ids(), "the image itself is as it was"
 
 
+@pytest.mark.waits
 def test_a_disk_that_is_not_mounted_at_the_start_is_away_and_its_chunks_are_not_fetched_again(binary, place, origin, dice, browser):
     point, first = place / "disk", place / "first"
     point.mkdir()

@@ -20,11 +20,11 @@ import pytest
 
 import own_network
 from engines import HTTPFS
-from hold import Hold, environment, number_of
+from hold import Hold, environment, number_of, repetitions
 from log_program import LogProgram
 from test_serve import Serving
 
-QUERIES = number_of("LOGHOLD_CATALOG_QUERIES", 12)
+QUERIES = number_of("LOGHOLD_CATALOG_QUERIES", repetitions(6, 12))
 CHUNK = 40
 READER = pathlib.Path(__file__).with_name("catalog_reader.py")
 CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"

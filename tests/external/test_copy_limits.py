@@ -11,8 +11,9 @@ import boto3
 import botocore.exceptions
 import pytest
 
-from copy_readers import apart, kind_of, look_with_s3fs
+from copy_readers import kind_of, look_with_s3fs
 from hold import number_of, until
+from own_network import apart
 from servers import free_port
 from small_bucket import FRESH, Copy, SmallBucket, copy_of_a_bucket  # noqa: F401 - a fixture
 
@@ -96,6 +97,7 @@ def test_a_reader_that_stalls_keeps_only_its_own_room(copy: Copy) -> None:
         assert copy.bucket.count("GET", "e") == 1
 
 
+@pytest.mark.waits
 def test_both_ends_of_a_large_object_are_kept_and_readers_share_a_slow_fetch(copy: Copy) -> None:
     copy.bucket.put("large", bytes(16 << 20))
     copy.serve()
@@ -119,6 +121,7 @@ def test_one_object_that_fails_is_no_outage(copy: Copy) -> None:
     assert "Warning" not in copy.ask("/b?list-type=2")[2] and copy.troubles() == []
 
 
+@pytest.mark.waits
 def test_a_bucket_that_hangs_is_away(copy: Copy) -> None:
     copy.bucket.put("large", bytes(5 << 20))
     copy.serve()
@@ -133,6 +136,7 @@ def test_a_bucket_that_hangs_is_away(copy: Copy) -> None:
         ended.set()
 
 
+@pytest.mark.prove(part="timers")
 def test_the_age_of_an_answer_counts_over_a_restart(copy: Copy) -> None:
     copy.bucket.put("a", b"0123456789")
     copy.serve("--stale-max", "20s")

@@ -13,9 +13,10 @@ from collections.abc import Iterator
 import botocore.exceptions
 import pytest
 
-from copy_readers import apart, kind_of
+from copy_readers import kind_of
 from engines import client
 from hold import until
+from own_network import apart
 from servers import Moto
 from small_bucket import Copy, copy_of_a_bucket  # noqa: F401 - a fixture
 

@@ -14,11 +14,12 @@ import pyarrow.parquet
 import pytest
 import zarr
 
-from copy_readers import apart, begin_query, end_query, query_until, whole_query
-from hold import number_of, until
+from copy_readers import begin_query, end_query, query_until, whole_query
+from hold import number_of, repetitions, until
+from own_network import apart
 from small_bucket import FRESH, Copy, copy_of_a_bucket  # noqa: F401 - a fixture
 
-SECONDS = number_of("LOGHOLD_MOVES_SECONDS", 20)
+SECONDS = number_of("LOGHOLD_MOVES_SECONDS", repetitions(5, 20))
 
 
 def table(version: int, rows: int = 8_000) -> typing.Any:
@@ -32,6 +33,7 @@ def parquet(version: int, rows: int = 8_000, group: int = 2_000) -> bytes:
     return out.getvalue()
 
 
+@pytest.mark.waits
 def test_a_new_reader_gets_the_new_version_whatever_was_read_before(copy: Copy) -> None:
     copy.bucket.put("x", b"1" * 1000)
     copy.serve()
@@ -41,6 +43,7 @@ def test_a_new_reader_gets_the_new_version_whatever_was_read_before(copy: Copy) 
     assert [copy.part("x", wanted)[1][:1] for wanted in ("100-199", "-16", "0-999", "1000-")] == [b"2"] * 4
 
 
+@pytest.mark.waits
 def test_an_earlier_version_ends_when_access_is_refused_also_for_a_later_outage(copy: Copy) -> None:
     for key in ("gone", "secret"):
         copy.bucket.put(key, b"0123456789")
@@ -58,6 +61,7 @@ def test_an_earlier_version_ends_when_access_is_refused_also_for_a_later_outage(
     assert (copy.part("secret", "1-5")[0], copy.ask("/b/gone")[0]) == (503, 404)
 
 
+@pytest.mark.prove(part="timers")
 def test_a_paused_query_keeps_its_parquet_file(copy: Copy) -> None:
     for key in ("same", "other"):
         copy.bucket.put(key, parquet(1))
@@ -78,6 +82,7 @@ def test_a_paused_query_keeps_its_parquet_file(copy: Copy) -> None:
     until(lambda: copy.ask("/b/same", "HEAD")[2]["Content-Length"] == str(len(new)), "the new version is shown")
 
 
+@pytest.mark.waits
 def test_a_length_from_a_list_keeps_its_bytes_if_the_object_is_being_read(copy: Copy) -> None:
     """DataFusion takes the length of a file from a list, and asks for the bytes up to there."""
     keys, (first, listed, last) = ["read", "unread"], (parquet(version, rows=2_000 + version, group=3_000) for version in range(3))
@@ -108,6 +113,7 @@ def test_the_same_bytes_get_their_new_date_and_headers(copy: Copy) -> None:
     assert (later["Last-Modified"], later["x-amz-meta-day"]) == (headers["Last-Modified"], "tuesday") and "Warning" in later
 
 
+@pytest.mark.waits
 def test_a_file_that_is_overwritten_in_place_is_never_mixed(copy: Copy, place: pathlib.Path) -> None:
     (place / "files").mkdir()
     small, large, rows = (place / "files" / name for name in ("small.csv", "large", "rows"))

@@ -67,6 +67,7 @@ def test_a_late_answer_without_a_tag_keeps_its_own_headers(copy: Copy, pool: con
     assert [(body, headers["x-amz-meta-v"]) for _, body, headers in answers] == [(b"new", "new"), (b"old", "old")]
 
 
+@pytest.mark.waits
 def test_neither_a_late_answer_nor_a_list_undoes_a_refusal(copy: Copy, pool: concurrent.futures.Executor) -> None:
     copy.bucket.put("a", b"secret")
     copy.serve()

@@ -6,11 +6,11 @@ Any of the unflushed writes may be there, and of others only some sectors.
 
 import pytest
 
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, framed, ids_in
 from recorded_disk import CrashImage, Promises, recorded_disk
 
-FLUSHES = number_of("LOGHOLD_LOG_IMAGES", 20)
+FLUSHES = number_of("LOGHOLD_LOG_IMAGES", repetitions(4, 20))
 SIZES = {"ext4": 64 << 20, "xfs": 300 << 20}
 # Files and directories are so small that each run begins some.
 FORMATS = {

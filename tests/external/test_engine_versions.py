@@ -26,8 +26,11 @@ from log_program import LogProgram, framed
 
 HERE = pathlib.Path(__file__).parent
 LIST = HERE.parents[1] / "xtask/engines.txt"
-RELEASES = [line.split()[0] for line in LIST.read_text().splitlines() if line and not line.startswith("#")]
-# `cargo xtask test` installs them here, next to the packages of this process.
+NEWEST, OLDER = ([line.split()[0] for line in part.splitlines() if line and not line.startswith("#")] for part in LIST.read_text().split("[older]"))
+RELEASES = [
+    pytest.param(release, id=release.replace("==", "-"), marks=[pytest.mark.prove(part="older engines")] * (release in OLDER)) for release in NEWEST + OLDER
+]
+# `cargo xtask` installs them here, next to the packages of this process.
 FOLDER = pathlib.Path(sys.prefix).with_name("engines")
 # These releases do not report how much of a file they read.
 SILENT = ["duckdb==1.1.3", "polars==1.17.1"]
@@ -182,11 +185,11 @@ def files(binary: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> Ite
     shutil.rmtree(place)
 
 
-@pytest.fixture(scope="module", params=[pytest.param(release, id=release.replace("==", "-")) for release in RELEASES])
+@pytest.fixture(scope="module", params=RELEASES)
 def read(request: pytest.FixtureRequest, files: dict[str, str]) -> dict[str, Any]:
     """Returns the answers of a release to all questions."""
     release = request.param
-    assert (FOLDER / release).is_dir(), f"{FOLDER / release} is missing; `cargo xtask test` installs it"
+    assert (FOLDER / release).is_dir(), f"{FOLDER / release} is missing; `cargo xtask` installs it"
     name, version = release.split("==")
     asked = {
         "files": files,

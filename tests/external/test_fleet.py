@@ -114,7 +114,8 @@ def fleet(request, binary, place):
     made.close()
 
 
-@pytest.mark.parametrize("fleet", ["directory", "bucket"], indirect=True)
+@pytest.mark.waits
+@pytest.mark.parametrize("fleet", ["directory", pytest.param("bucket", marks=pytest.mark.prove(part="large cases"))], indirect=True)
 def test_every_block_stays_at_a_worker_whoever_dies(fleet):
     for name in "abcd":
         fleet.join(name)
@@ -154,6 +155,7 @@ def test_every_block_stays_at_a_worker_whoever_dies(fleet):
     until(lambda: fleet.run("route", "trial", "399", code=None).code == 0, "the last block is at hand")
 
 
+@pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_worker_answers_for_what_others_have(fleet):
     served = {}
@@ -233,6 +235,7 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
             serving.running.kill()
 
 
+@pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes(fleet):
     served = {}
@@ -273,6 +276,7 @@ def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes
             serving.running.kill()
 
 
+@pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_new_chunk_leaves_the_store_once(fleet, request):
     moto, served = request.getfixturevalue("moto"), []
@@ -294,6 +298,7 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
             serving.running.kill()
 
 
+@pytest.mark.prove(part="timers")
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_worker_asks_the_store_as_often_as_its_costs_say(fleet, request):
     """A worker makes one write and about three reads for each sign of life. The endpoint also reads every ten
@@ -317,6 +322,7 @@ def test_a_worker_asks_the_store_as_often_as_its_costs_say(fleet, request):
     assert reads <= 3 * (signs + 1) + 1, asked
 
 
+@pytest.mark.waits
 def test_without_a_planner_or_a_store_everything_stays(fleet):
     fleet.join("a")
     fleet.join("b")
@@ -335,6 +341,7 @@ def test_without_a_planner_or_a_store_everything_stays(fleet):
     assert min(fleet.copies()) == 2, "what is not said stays as it was"
 
 
+@pytest.mark.waits
 def test_every_surface_says_how_workers_do_whoever_plans(fleet):
     """Tests without a planner, with one that decides nothing, and with one that works."""
     hold = fleet.hold("watcher")
@@ -394,6 +401,7 @@ def test_every_surface_says_how_workers_do_whoever_plans(fleet):
         serving.running.kill()
 
 
+@pytest.mark.waits
 def test_what_a_full_disk_cannot_take_goes_to_others(fleet):
     (fleet.place / "disk").mkdir()
     disk = loop_file_system(fleet.place / "disk", "ext4", 64 << 20)
@@ -423,6 +431,7 @@ def test_what_a_full_disk_cannot_take_goes_to_others(fleet):
         disk.close()
 
 
+@pytest.mark.waits
 def test_who_was_lost_and_is_back_lets_nothing_go_before_a_planner_knows(fleet):
     fleet.join("a")
     fleet.join("b")
@@ -438,6 +447,7 @@ def test_who_was_lost_and_is_back_lets_nothing_go_before_a_planner_knows(fleet):
     until(lambda: fleet.is_settled("ab"), "it has its share again")
 
 
+@pytest.mark.waits
 def test_people_say_what_they_want_once_and_for_all_planners(fleet):
     assert "nobody has said" in fleet.run("copies", code=3).stderr
     for name in "abc":

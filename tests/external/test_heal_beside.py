@@ -139,6 +139,7 @@ def test_a_sound_copy_takes_the_place_of_a_damaged_one_while_another_process_rea
     assert len(served.hold.run("lease", "ls", "-o", "json").json()) == 1
 
 
+@pytest.mark.waits
 def test_what_cannot_be_healed_is_told_each_time_until_it_is(served):
     served.rot()
     data = served.origin.files.pop(f"/{served.source}")

@@ -49,6 +49,7 @@ def test_systemd_finds_the_service_closed():
     assert judged.returncode == 0, judged.stdout + judged.stderr
 
 
+@pytest.mark.prove(part="packages")
 def test_pip_brings_the_program_and_a_client(binary, place):
     target = place / "installed"
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-index", "--disable-pip-version-check", "--target", target]

@@ -12,13 +12,13 @@ import typing
 
 import pytest
 
-from hold import RUN_SECONDS_MAX, number_of, until
+from hold import RUN_SECONDS_MAX, number_of, repetitions, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from test_named_streams import column
 
 PROGRAMS = pathlib.Path(__file__).parent / "kafka_clients"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-KILLS = number_of("LOGHOLD_KAFKA_KILLS", 3)
+KILLS = number_of("LOGHOLD_KAFKA_KILLS", repetitions(1, 3))
 SEED = number_of("LOGHOLD_SEED", random.randrange(1 << 32))
 
 # Only `cargo xtask prove` installs the client in Java, which comes with Trino.
@@ -114,6 +114,7 @@ def test_every_acknowledged_record_is_a_row_although_the_daemon_is_killed(idle: 
     assert finish(start(client, "consume", "t", "g", len(numbers))) == [as_read(*pair) for pair in enumerate(numbers)]
 
 
+@pytest.mark.waits
 def test_kafkajs_resets_a_group(daemon: Daemon) -> None:
     finish(start("kafkajs", "produce", "t", "none"), range(3))
     finish(start("kafkajs", "consume", "t", "g", 3))

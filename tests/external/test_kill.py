@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 
-from hold import Contents, descriptor, file_bytes, number_of, write_descriptors
+from hold import Contents, descriptor, file_bytes, number_of, repetitions, write_descriptors
 
-KILLS = number_of("LOGHOLD_KILLS", 20)
+KILLS = number_of("LOGHOLD_KILLS", repetitions(6, 20))
 CHUNKS, FILE_BYTES_MAX = 12, 1 << 20
 SEGMENT_BYTES = 1 << 20
 # More than the two ends of a loopback connection can buffer by default on Linux.

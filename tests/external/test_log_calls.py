@@ -11,12 +11,12 @@ import subprocess
 
 import pytest
 
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, check_prefix, ids_in
 from system_calls import begun, begun_by_all, numbered
 
 # The number of failures of each kind. A run makes some hundreds of calls.
-CASES = number_of("LOGHOLD_CALL_FAULTS", 25)
+CASES = number_of("LOGHOLD_CALL_FAULTS", repetitions(10, 25))
 CALLS = "pwrite64 pread64 fdatasync fsync ftruncate fallocate mkdirat renameat2 unlinkat flock sync_file_range".split()
 FORMATS = {
     "format-1": ["--format-version", "1", "--index-num-per-file", "4", "--index-file-num-per-dir", "2"],

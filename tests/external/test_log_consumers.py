@@ -10,10 +10,10 @@ import signal
 
 import pytest
 
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, ids_in, unframed
 
-KILLS = number_of("LOGHOLD_LOG_KILLS", 15)
+KILLS = number_of("LOGHOLD_LOG_KILLS", repetitions(8, 15))
 FORMATS = {
     "format-1": ["--format-version", "1", "--index-num-per-file", "100", "--index-file-num-per-dir", "8"],
     "format-2": ["--max-size-data-file", "65536"],

@@ -9,13 +9,13 @@ import shutil
 import pytest
 
 from file_systems import FLUSH_JOURNAL, FLUSH_NOTHING, loop_file_system, run
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, check_prefix, framed, ids_in, unframed
 
-CUTS = number_of("LOGHOLD_LOG_CUTS", 3)
+CUTS = number_of("LOGHOLD_LOG_CUTS", repetitions(2, 3))
 # The whole log is read after each cut, so a long log would leave no time for many cuts.
 CUTS_PER_LOG = 10
-FLIPS = number_of("LOGHOLD_LOG_FLIPS", 40)
+FLIPS = number_of("LOGHOLD_LOG_FLIPS", repetitions(20, 40))
 FORMATS = {
     "format-1": ["--format-version", "1", "--index-num-per-file", "100", "--index-file-num-per-dir", "8"],
     "format-2": ["--max-size-data-file", "262144"],

@@ -6,10 +6,10 @@ import subprocess
 import pytest
 
 from file_systems import loop_file_system
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, ids_in
 
-ROUNDS = number_of("LOGHOLD_LOG_FULL_ROUNDS", 2)
+ROUNDS = number_of("LOGHOLD_LOG_FULL_ROUNDS", repetitions(1, 2))
 IMAGE_BYTES = 64 << 20
 RECORDS, RECORD_BYTES = 6000, 1000
 # Files are so small that each round begins some.

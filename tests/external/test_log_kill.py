@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
-from hold import number_of
+from hold import number_of, repetitions
 from log_program import LogProgram, check_prefix, ids_in, unframed
 
-KILLS = number_of("LOGHOLD_LOG_KILLS", 15)
+KILLS = number_of("LOGHOLD_LOG_KILLS", repetitions(5, 15))
 # The whole log is read after each kill, so a long log would leave no time for many kills.
 KILLS_PER_LOG = 20
 # This share of the starts after a kill is killed too, within the time that a start takes.

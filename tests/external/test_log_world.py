@@ -10,12 +10,12 @@ import subprocess
 
 import pytest
 
-from hold import Hold, environment, number_of
+from hold import Hold, environment, number_of, repetitions
 from log_program import LogProgram, ids_in
 from test_operators import Operator
 from test_serve import Serving
 
-ROUNDS = number_of("LOGHOLD_WORLD_ROUNDS", 4)
+ROUNDS = number_of("LOGHOLD_WORLD_ROUNDS", repetitions(2, 4))
 STEPS = number_of("LOGHOLD_WORLD_STEPS", 60)
 LOCKED, CONFLICT, GONE = 8, 409, 410
 

@@ -248,6 +248,7 @@ def fleet(binary, place):
         machines.close()
 
 
+@pytest.mark.prove(part="large cases")
 def test_engines_find_all_rows_whatever_happens_to_machines(fleet, dice):
     for number in range(WORKERS):
         fleet.add(f"w{number}")
@@ -316,6 +317,20 @@ def happen(fleet, queries, names):
     until(fleet.is_settled, "it has its share again", 90)
 
 
+@pytest.mark.waits
+def test_others_take_the_chunks_of_a_worker_that_is_cut_off_until_it_is_back(fleet):
+    for number in range(COPIES + 1):
+        fleet.add(f"w{number}")
+    fleet.plan()
+    until(lambda: min(fleet.copies()) >= COPIES and fleet.is_settled(), "all is in place", 90)
+    fleet.machines.cut_off("w0")
+    until(lambda: min(fleet.copies(("w0",))) == COPIES, "others have what was cut off", 90)
+    assert fleet.says("w0")[2] == ["lost"]
+    fleet.machines.connect("w0")
+    until(lambda: fleet.says("w0")[2] == ["here"], "it is back", 90)
+
+
+@pytest.mark.waits
 def test_a_list_comes_soon_after_the_machine_of_the_bucket_is_gone(fleet):
     fleet.add("w0")
     fleet.plan()
@@ -333,6 +348,7 @@ def test_a_list_comes_soon_after_the_machine_of_the_bucket_is_gone(fleet):
     assert of_duckdb(fleet.addresses["w0"], [Queries.SQL], KEYS, QUERY_SECONDS) == before
 
 
+@pytest.mark.waits
 def test_nobody_waits_long_for_a_bucket_that_takes_connections_and_is_silent(fleet):
     for name in ("w0", "w1"):
         fleet.add(name)
@@ -352,6 +368,7 @@ def test_nobody_waits_long_for_a_bucket_that_takes_connections_and_is_silent(fle
         fleet.bucket.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.prove(part="large cases")
 def test_a_worker_that_dies_unannounced_is_noticed(fleet):
     """Shows that the queries above can fail."""
     for name in ("w0", "w1"):

@@ -7,32 +7,25 @@ import pathlib
 import re
 import resource
 import shutil
-import subprocess
-import sys
 import threading
 import time
 import typing
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from pyiceberg.catalog import Catalog, load_catalog
 
 from hold import RUN_SECONDS_MAX, number_of, until
+from own_network import apart
 from servers import Moto, free_port
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401
+from table_reader import read_column
 from test_away import mounted
 
 FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/streams-1"
 STREAMS = number_of("LOGHOLD_STREAMS", 150)
 STORE = ("--store", "s3://shared/tables")
-
-READ_COLUMN = """
-import json, sys
-from pyiceberg.catalog import load_catalog
-uri, table, name = sys.argv[1:]
-rows = load_catalog("loghold", type="rest", uri=uri).load_table(table).scan().to_arrow().sort_by("_record")
-print(json.dumps(rows[name].to_pylist()))
-"""
 
 
 def catalog(daemon: Daemon) -> Catalog:
@@ -40,9 +33,8 @@ def catalog(daemon: Daemon) -> Catalog:
 
 
 def column(daemon: Daemon, table: str, name: str) -> list[typing.Any]:
-    """Reads it in a process of its own, because the threads of an engine stay in the network in which they began."""
-    command = [sys.executable, "-c", READ_COLUMN, daemon.ask("/v1/streams")["engines"], table, name]
-    return list(json.loads(subprocess.check_output(command, env=daemon.environment, timeout=RUN_SECONDS_MAX)))
+    with apart() as reader:
+        return reader.submit(read_column, daemon.environment, daemon.ask("/v1/streams")["engines"], table, name).result(RUN_SECONDS_MAX)
 
 
 def send(daemon: Daemon, stream: str, *numbers: float, status: int = 201) -> typing.Any:
@@ -170,6 +162,7 @@ def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_
         assert [column(other, table, "n") for table in ("edge.orders", "edge.new")] == [[7, 8], [9]]
 
 
+@pytest.mark.waits
 def test_a_new_machine_takes_the_streams_over_and_the_old_one_gives_them_up(idle: Daemon) -> None:
     with machines(idle) as (_, new, addresses):
         idle.serve(*STORE, "--seal-after", "100ms")
@@ -275,6 +268,7 @@ def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) ->
     expect_little(process)
 
 
+@pytest.mark.waits
 def test_a_small_disk_takes_many_times_its_size_and_refuses_for_a_while_when_nothing_can_go(idle: Daemon) -> None:
     body, appended = (json.dumps({"text": "a" * 100_000}).encode() + b"\n") * 20, 0
 

@@ -17,6 +17,8 @@ from hold import number_of
 from manual import examples
 from origin import Origin
 
+pytestmark = pytest.mark.prove(part="packages")
+
 ROOT = pathlib.Path(__file__).parents[2]
 
 MANIFEST = """
@@ -54,7 +56,10 @@ def test_the_program_that_git_installs_runs(target, place):
     if not (ROOT / ".git").exists():
         pytest.skip("this is no clone")
     # The same settings as for the tests of the workspace, so that these packages are not built again.
-    alike = [word for name in ("hex", "serde_json", "tokio") for word in ("--config", f"profile.dev.package.{name}.opt-level=1")]
+    levels = tomllib.loads((ROOT / "Cargo.toml").read_text())["profile"]["test"]["package"]
+    alike = [word for name, package in levels.items() if package["opt-level"] == 1 for word in ("--config", f"profile.dev.package.{name}.opt-level=1")]
+    # The program is made once and for no debugger.
+    alike += ["--config", "profile.dev.debug=false", "--config", "build.incremental=false"]
     # Cargo takes crates from an earlier commit's install for fresh, so a used target directory may need `cargo clean`.
     cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", ROOT.as_uri(), "--root", str(place), "loghold")
     done = subprocess.run([place / "bin/loghold", "demo", "--chunks", "4"], cwd=place, capture_output=True, text=True, timeout=120, check=False)
@@ -72,7 +77,7 @@ def test_the_readmes_commands_work_in_a_fresh_clone(place: pathlib.Path) -> None
     assert subprocess.check_output([place / "bin/loghold", "--version"], text=True).startswith("loghold ")
 
 
-# It builds everything twice, so only `cargo xtask prove` runs it.
+# It builds everything twice, so it has a long part of `cargo xtask prove` for itself.
 test_the_readmes_commands_work_in_a_fresh_clone.__test__ = number_of("LOGHOLD_FRESH_CLONES", 0) > 0
 
 

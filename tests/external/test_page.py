@@ -71,6 +71,7 @@ def test_a_worker_shows_its_fleet(browser, binary, place):
     assert serving.stop().code == 0
 
 
+@pytest.mark.waits
 def test_the_page_tells_what_happens_and_goes_on_after_a_restart(browser, story, place):
     hold, start, files = story
     serving = start()

@@ -107,6 +107,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
     expect(page.locator("#first")).to_be_visible()
 
 
+@pytest.mark.waits
 def test_a_condition_names_its_stream_and_the_next_step_and_silence_is_noticed(idle: Daemon, browser: Browser) -> None:
     idle.serve("--seal-after", "1ms")
     for name in ("clicks", "orders"):

@@ -7,9 +7,9 @@ A sync that runs at that moment may report success falsely.
 import pytest
 
 from file_systems import FLUSH_JOURNAL, FLUSH_NOTHING, loop_file_system
-from hold import Contents, Hold, descriptor, file_bytes, number_of, until, write_descriptors
+from hold import Contents, Hold, descriptor, file_bytes, number_of, repetitions, until, write_descriptors
 
-CUTS = number_of("LOGHOLD_CUTS", 3)
+CUTS = number_of("LOGHOLD_CUTS", repetitions(1, 3))
 CHUNKS = 16
 # Downloads keep 1 GiB free. The image is sparse.
 IMAGE_BYTES = 3 << 30

@@ -14,6 +14,7 @@ from test_catalog import network  # noqa: F401 - a fixture
 TEN = [{"n": n} for n in range(10)]
 
 
+@pytest.mark.prove(part="timers")
 def test_a_sealer_whose_writes_fail_is_told_until_they_succeed_and_an_idle_one_asks_nothing(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=10)
     stream.seal_here()
@@ -32,6 +33,7 @@ def test_a_sealer_whose_writes_fail_is_told_until_they_succeed_and_an_idle_one_a
     assert bucket.asked("manifests") - before < 9, "it asks the store after each append"
 
 
+@pytest.mark.waits
 def test_a_silent_store_is_told_and_delays_neither_a_reload_nor_a_stop(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=10)
     stream.seal_here()
@@ -51,6 +53,7 @@ def test_a_silent_store_is_told_and_delays_neither_a_reload_nor_a_stop(stream: S
     assert time.monotonic() - began < 10
 
 
+@pytest.mark.waits
 def test_keys_that_are_revoked_after_the_start_are_told(stream: Streaming) -> None:
     bucket = stream.in_bucket()
     stream.serve_alone("--bucket", "bucket")
@@ -61,6 +64,7 @@ def test_keys_that_are_revoked_after_the_start_are_told(stream: Streaming) -> No
     stream.expect()
 
 
+@pytest.mark.prove(part="timers")
 def test_rejected_records_missing_files_and_a_pile_without_a_sealer_are_told_without_a_query(stream: Streaming) -> None:
     stream.write_plan(records=10)
     stream.serve()
@@ -79,6 +83,7 @@ def test_rejected_records_missing_files_and_a_pile_without_a_sealer_are_told_wit
     stream.hold.run("status")
 
 
+@pytest.mark.waits
 def test_a_consumer_that_keeps_old_records_and_a_relay_that_is_dead_are_named(stream: Streaming) -> None:
     # A relay is a consumer from its start on, also if it reaches no server.
     relay = stream.hold.start("log", "--log", stream.log, "relay", "--nats", "nats://127.0.0.1:1", "--stream", "orders")
@@ -126,6 +131,7 @@ def test_a_reload_keeps_connections_keys_and_rules_and_the_last_of_several_count
     assert stream.rows("d.t") == 1102
 
 
+@pytest.mark.waits
 @pytest.mark.parametrize("is_reloaded", [True, False])
 def test_a_mended_plan_reaches_the_sealer_and_the_tables(stream: Streaming, is_reloaded: bool) -> None:
     stream.write_plan(numbering="{ field = 'n' }", records=3)
@@ -174,6 +180,7 @@ def test_a_reload_refuses_a_plan_that_does_not_fit_its_store(stream: Streaming) 
     assert not stream.has("d.t") and not stream.has("e.t")
 
 
+@pytest.mark.waits
 def test_a_load_fails_soon_if_the_store_has_been_silent_since_the_start(stream: Streaming) -> None:
     stream.in_bucket().mode = "silent"
     stream.serve()

@@ -194,6 +194,7 @@ def test_the_s3_endpoint_lists_only_what_is_asked_for(log: ServedLog) -> None:
     assert re.findall("<Name>(.*?)<", send(address, "GET", "/?prefix=t", [])[1]) == ["two"]
 
 
+@pytest.mark.waits
 def test_the_catalog_does_not_wait_for_ever_for_a_form(log: ServedLog) -> None:
     log.serve("--plan", log.plan())
     assert log.serving

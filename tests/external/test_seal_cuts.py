@@ -8,11 +8,11 @@ import signal
 
 import pytest
 
-from hold import number_of
+from hold import number_of, repetitions
 from joint_line import RECORDS_PER_CHUNK, Line, of_chunks
 from recorded_disk import CrashImage, Promises, recorded_disk
 
-FLUSHES = number_of("LOGHOLD_SEAL_IMAGES", 10)
+FLUSHES = number_of("LOGHOLD_SEAL_IMAGES", repetitions(3, 10))
 SIZES = {"ext4": 64 << 20, "xfs": 300 << 20}
 
 

@@ -12,10 +12,10 @@ import subprocess
 
 import pytest
 
-from hold import number_of, until
+from hold import number_of, repetitions, until
 from joint_line import RECORDS_PER_CHUNK, Line, of_chunks
 
-KILLS = number_of("LOGHOLD_SEAL_KILLS", 12)
+KILLS = number_of("LOGHOLD_SEAL_KILLS", repetitions(6, 12))
 
 
 @pytest.fixture

@@ -157,6 +157,7 @@ def test_records_go_in_at_one_end_and_engines_count_them_at_the_other(binary, pl
             assert connection.read_parquet(files).aggregate("count(*)").fetchall() == [(grepped,)], table
 
 
+@pytest.mark.prove(part="large cases")
 def test_engines_pass_over_row_groups_of_other_blocks(binary, place, dice):
     directory = place / "log"
     directory.mkdir()

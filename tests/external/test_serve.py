@@ -457,6 +457,7 @@ def test_records_are_there_as_soon_as_they_are_appended_and_each_once_while_they
     assert len(list((place / "store/chunks").iterdir())) == 4
 
 
+@pytest.mark.waits
 def test_a_chunk_that_engines_have_read_can_be_removed(binary, moto, serve, place):
     write_rows(place / "files/held/a.parquet", 0)
     moto.upload("gone", place / "files")

@@ -135,6 +135,7 @@ def test_rows_that_move_between_files_count_once(moto, serve, place, bucket):
         assert rows() == (50_000, 50_000), "the writer has finished"
 
 
+@pytest.mark.prove(part="timers")
 def test_a_column_that_nobody_read_before_is_read_after_a_replacement(moto, serve, place, bucket):
     def write(version, rows):
         values = pyarrow.array(range(rows))
@@ -168,6 +169,7 @@ def test_odd_keys_hide_no_others(moto, serve, place, bucket):
     assert [each["Prefix"] for each in folders] == ["d/"]
 
 
+@pytest.mark.prove(part="large cases")
 def test_a_list_costs_as_many_requests_as_it_has_pages(moto, serve, place, bucket):
     folder = place / "files/folder"
     folder.mkdir(parents=True)
@@ -298,6 +300,7 @@ def test_an_outage_is_survived_over_a_restart_and_can_be_seen(binary, moto, serv
     assert rows(serve(*words).address) == 1_000, "after a restart"
 
 
+@pytest.mark.prove(part="timers")
 def test_a_silent_bucket_ends_a_request_and_a_slow_one_is_not_away(moto, serve, place, bucket):
     (place / "files/csv").mkdir(parents=True)
     (place / "files/csv/a").write_bytes(b"a")
@@ -313,6 +316,7 @@ def test_a_silent_bucket_ends_a_request_and_a_slow_one_is_not_away(moto, serve, 
     assert status == 503 and time.monotonic() - began < 60, body
 
 
+@pytest.mark.prove(part="timers")
 def test_small_files_cost_one_request_each(moto, serve, place, bucket):
     for number in range(20):
         write_ids(place / f"files/{number}.parquet", range(number, 100))

@@ -16,11 +16,11 @@ import pyarrow
 import pyarrow.parquet
 
 from engines import Engines
-from hold import Hold, environment, number_of, until
+from hold import Hold, environment, number_of, repetitions, until
 from servers import REGION
 from test_serve import Serving
 
-SECONDS = number_of("LOGHOLD_MOVES_SECONDS", 20)
+SECONDS = number_of("LOGHOLD_MOVES_SECONDS", repetitions(6, 20))
 FILES, ROWS = 6, 30_000
 
 
@@ -156,7 +156,8 @@ def test_no_query_fails_because_data_moves(binary, moto, place, dice):
         for thread in threads:
             thread.start()
         end, layout = time.monotonic() + SECONDS, 0
-        while time.monotonic() < end:
+        # By the sixth layout, the daemon has been both stopped and killed.
+        while time.monotonic() < end or layout < 6:
             layout += 1
             number = dice.randrange(FILES)
             write_layout(place / f"files/set/{number}.parquet", number, layout)

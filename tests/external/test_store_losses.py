@@ -4,6 +4,8 @@ import pathlib
 import shutil
 import time
 
+import pytest
+
 from hold import until
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
 from test_catalog import network  # noqa: F401 - a fixture
@@ -54,6 +56,7 @@ def test_a_lost_list_of_columns_is_not_called_nothing(stream: Streaming) -> None
     assert "columns-1.json" in said and "backup" in said
 
 
+@pytest.mark.waits
 def test_a_follower_keeps_failing_while_it_tries_again(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=5)
     stream.append(*({"n": n} for n in range(15)))

@@ -90,6 +90,7 @@ def test_a_slow_pipe_is_appended_at_once_and_a_fault_says_how_far_it_came(daemon
     assert len(daemon.records("slow")) == 4
 
 
+@pytest.mark.prove(part="large cases")
 def test_a_large_array_is_appended_in_little_memory(daemon: Daemon) -> None:
     append, element = daemon.start("append", "large"), b'{"text":"%s"},' % (b"x" * 10_000)
     with open(append.stdin.fileno(), "wb", closefd=False) as pipe:

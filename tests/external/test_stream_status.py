@@ -5,6 +5,8 @@ import json
 import shutil
 import typing
 
+import pytest
+
 from hold import until
 from servers import Moto
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
@@ -43,6 +45,7 @@ def test_a_new_stream_never_says_that_its_first_record_is_sealed(daemon: Daemon)
         assert [row["unsealed"] for row in daemon.ask("/v1/streams")["streams"] if row["name"] == f"s{number}"] == [1]
 
 
+@pytest.mark.waits
 def test_a_lost_log_is_one_condition_and_a_stuck_consumer_is_named_in_its_advice(idle: Daemon) -> None:
     idle.serve("--keep", "1s", "--seal-after", "100ms")
     for stream in ("lost", "orders"):
@@ -63,6 +66,7 @@ def test_a_long_name_keeps_the_status_narrow_and_a_pin_says_that_its_stream_is_e
     assert f"\n{'a' * 16}…{'a' * 14}z " in daemon.run("status").stdout
 
 
+@pytest.mark.waits
 def test_a_store_that_is_not_reached_is_named_with_the_true_cause(idle: Daemon) -> None:
     keys = {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"}
     assert "AWS_ALLOW_HTTP=true" in idle.run("store", "check", "s3://shared/tables", code=6, **keys).stderr

@@ -149,6 +149,7 @@ def test_a_sealer_in_the_daemon_names_the_values_that_no_column_takes(stream: St
     until(lambda: 'no column takes "coupon" (in 1 record, first in record 2)' in stream.said(), "the key is named")
 
 
+@pytest.mark.waits
 def test_a_late_record_costs_one_row_and_a_damaged_store_only_its_own_tables(stream: Streaming) -> None:
     other = Streaming(stream.hold.binary, stream.place / "other")
     other.write_plan(dataset="other", records=5)
@@ -195,6 +196,7 @@ def test_a_name_stays_with_its_store_and_a_store_that_is_sealed_again_has_its_ne
     assert stream.rows("w.t") == 20
 
 
+@pytest.mark.waits
 def test_tables_answer_while_their_bucket_is_away_and_a_load_sends_it_no_request(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=10)
     stream.append(*({"n": n} for n in range(1, 26)))

@@ -8,15 +8,18 @@ usage: cargo xtask COMMAND
 
   test [--quick] [--skip-external] [--no-install]
         every gate, in the order in which they fail fastest
-        --quick          without the tests that need other programs (nginx, Python, an S3 server)
-        --skip-external  the same, and only when what they need is missing
+        --quick          without the tests that need other programs (nginx, Python, an S3 server), and without
+                         those of crates that have passed and not changed since
+        --skip-external  without the tests that need other programs, if one of those is missing
         --no-install     install nothing; say what is missing
   package
         build the program, a Debian package and a Python wheel into target/packages
   tidy  the rules of STYLE.md that a program can check
-  prove [PART...]
-        the proofs for longer than the gates: more seeds, steps, kills and power cuts, every bit; some hours
-        PART     only this one, such as \"power cuts\"; an unknown one is answered with the names of all
+  prove [--short | --list | PART...]
+        what is too long for the gates: more seeds, steps, kills and power cuts, every bit; some hours
+        --short  only what the gates shorten or leave out, once
+        --list   run nothing; print the parts and their times
+        PART     only this one, such as \"power cuts\"
   bench NAME [ARGUMENT...]
         a benchmark of docs/benchmarks.md, in release mode; everything after `bench` is passed on";
 
@@ -33,6 +36,8 @@ pub(crate) enum Command {
     Tidy,
     /// Run these long proofs, or all of them.
     Prove(Vec<&'static prove::Part>),
+    /// Print the parts of `prove`.
+    ListParts,
     /// Run a benchmark with these arguments.
     Bench(Vec<String>),
 }
@@ -53,16 +58,29 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
     let Some((name, rest)) = arguments.split_first() else { return Ok(Command::Help) };
     match name.as_str() {
         "help" | "-h" | "--help" => Ok(Command::Help),
+        "test" | "prove" if rest.iter().any(|word| word == "-h" || word == "--help") => Ok(Command::Help),
         "test" => parse_test(rest).map(Command::Test),
         "tidy" | "package" if !rest.is_empty() => {
             Err(format!("{name} takes no arguments, but got `{}`", rest.join(" ")))
         }
         "tidy" => Ok(Command::Tidy),
         "package" => Ok(Command::Package),
-        "prove" => prove::parts(rest).map(Command::Prove),
+        "prove" => parse_prove(rest),
         "bench" if rest.is_empty() => Err("bench needs a name: `hold`, `log` or `joint`".to_owned()),
         "bench" => Ok(Command::Bench(rest.to_vec())),
         other => Err(format!("no command is called `{other}`")),
+    }
+}
+
+fn parse_prove(words: &[String]) -> Result<Command, String> {
+    match (words.iter().find(|word| word.starts_with('-')).map(String::as_str), words.len()) {
+        (None, _) => prove::parts(words).map(Command::Prove),
+        (Some("--short"), 1) => Ok(Command::Prove(prove::short_parts())),
+        (Some("--list"), 1) => Ok(Command::ListParts),
+        (Some(flag @ ("--short" | "--list")), _) => {
+            Err(format!("`prove {flag}` stands alone, but got `{}`", words.join(" ")))
+        }
+        (Some(other), _) => Err(format!("prove does not know `{other}`")),
     }
 }
 
@@ -101,7 +119,16 @@ mod tests {
 
     #[test]
     fn unknown_words_are_refused_by_name() {
-        for text in ["tset", "test --fast", "tidy now", "package deb", "prove it", "bench"] {
+        for text in [
+            "tset",
+            "test --fast",
+            "tidy now",
+            "package deb",
+            "prove it",
+            "prove --shrot",
+            "prove --short crashes",
+            "bench",
+        ] {
             let reason = parse_text(text).expect_err(text);
             assert!(reason.contains(text.split(' ').next_back().unwrap()), "{text}: {reason}");
         }

@@ -10,6 +10,9 @@ use crate::{files, tools};
 /// One release on each line, with the packages that it needs.
 const LIST: &str = "xtask/engines.txt";
 
+/// The line of the list after which the older releases stand.
+const OLDER: &str = "[older]";
+
 /// How many releases are installed at a time. Installing mostly waits for the network, and two large ones can
 /// unpack at once.
 const LANES: usize = 4;
@@ -19,18 +22,29 @@ const LANES: usize = 4;
 const UNUSED_OF_SPARK: [&str; 7] =
     ["breeze", "connect-repl", "kubernetes", "mesos", "rocksdbjni", "spark-mllib_", "spire"];
 
-/// The releases, and the folder that they are installed into.
+/// Which release of each engine is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Age {
+    Newest,
+    Older,
+}
+
+/// The releases of one age, and the folder that they are installed into.
 #[derive(Debug)]
 pub(crate) struct Engines {
     lines: Vec<String>,
+    /// The lines of both ages.
+    listed: Vec<String>,
     folder: PathBuf,
 }
 
 impl Engines {
     /// Reads the list of the project at `root`. The releases are kept below `tools`.
-    pub(crate) fn new(root: &Path, tools: &Path) -> Engines {
+    pub(crate) fn new(root: &Path, tools: &Path, age: Age) -> Engines {
         let text = files::text(&root.join(LIST)).unwrap_or_default();
-        Engines { lines: lines(&text), folder: tools.join("engines") }
+        let (newest, older) = text.split_once(OLDER).unwrap_or((&text, ""));
+        let own = lines(if age == Age::Newest { newest } else { older });
+        Engines { lines: own, listed: [lines(newest), lines(older)].concat(), folder: tools.join("engines") }
     }
 
     pub(crate) fn are_there(&self) -> bool {
@@ -40,7 +54,7 @@ impl Engines {
     /// Installs the missing releases, and removes those that are no longer on the list.
     pub(crate) fn install(&self, installer: &Installer) -> Result<(), String> {
         for old in files::names(&self.folder) {
-            if self.lines.iter().all(|line| release(line) != old) {
+            if self.listed.iter().all(|line| release(line) != old) {
                 files::remove(&self.folder.join(old))?;
             }
         }
@@ -117,13 +131,11 @@ mod tests {
 
     #[test]
     fn each_engine_is_there_in_an_old_and_a_new_release() {
-        let text = files::text(&files::root().join(LIST)).expect("the list is there");
-        let mut engines: Vec<String> = lines(&text)
-            .iter()
-            .map(|line| release(line).split("==").next().unwrap_or_default().to_owned())
-            .collect();
-        engines.sort();
-        let names = ["chdb", "datafusion", "duckdb", "polars", "pyarrow", "pyspark"];
-        assert_eq!(engines, names.map(|name| [name; 2]).concat());
+        for age in [Age::Newest, Age::Older] {
+            let lines = Engines::new(&files::root(), Path::new("tools"), age).lines;
+            let mut engines: Vec<&str> = lines.iter().filter_map(|line| line.split("==").next()).collect();
+            engines.sort_unstable();
+            assert_eq!(engines, ["chdb", "datafusion", "duckdb", "polars", "pyarrow", "pyspark"], "{age:?}");
+        }
     }
 }

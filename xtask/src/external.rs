@@ -4,17 +4,37 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::prerequisites::Toolbox;
-use crate::rust_tests::FEATURES;
-use crate::tools;
+use crate::rust_tests::EVERYTHING;
+use crate::{files, tools};
 
 /// Tests that need other programs, for pytest.
 pub(crate) const EXTERNAL_DIRECTORY: &str = "tests/external";
 
-/// Runs all external tests.
-pub(crate) fn run(program: &Program, toolbox: &Toolbox) -> Result<(), String> {
-    // Three files at a time, because most tests wait for servers and disks. `conftest.py` sets their order.
-    let workers = ["-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"];
-    tools::run(program.pytest(toolbox).args(workers).arg(EXTERNAL_DIRECTORY))
+/// The arguments that make Python run pytest, and print the time of each test. A mistyped mark is an error.
+const PYTEST: [&str; 8] = [
+    "-m",
+    "pytest",
+    "-q",
+    "-p",
+    "no:cacheprovider",
+    "--strict-markers",
+    "--durations=0",
+    "--durations-min=0",
+];
+
+/// Three files at a time, because even the tests that work often wait for servers and disks. `conftest.py` sets
+/// their order.
+pub(crate) const WORKING: [&str; 5] = ["-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"];
+
+/// Tests that wait share nothing that takes long to make, so they are handed out one by one.
+const WAITING: [&str; 6] = ["-n", "3", "--dist", "load", "--maxschedchunk", "1"];
+
+/// Returns the files with tests that the gates shorten.
+pub(crate) fn repeating_files(root: &Path) -> Vec<PathBuf> {
+    let directory = root.join(EXTERNAL_DIRECTORY);
+    let tests = files::names(&directory).into_iter().filter(|name| name.starts_with("test_"));
+    let is_repeating = |path: &PathBuf| files::text(path).is_some_and(|code| code.contains("repetitions("));
+    tests.map(|name| directory.join(name)).filter(is_repeating).collect()
 }
 
 /// The program under test, built.
@@ -29,20 +49,34 @@ impl Program {
     /// its dependencies would have other features.
     pub(crate) fn build(root: &Path, target: &Path) -> Result<Program, String> {
         tools::run(
-            tools::cargo(root)
-                .args(["build", "--quiet", "--profile", "test", "--workspace", "--tests"])
-                .args(FEATURES),
+            tools::cargo(root).args(["build", "--quiet", "--profile", "test", "--tests"]).args(EVERYTHING),
         )?;
         // A second name, because one test has cargo install another build from the same target directory.
         let (built, binary) = (target.join("debug/loghold"), target.join("tools/loghold-tested"));
+        files::make_directory(&target.join("tools"))?;
         tools::run(Command::new("ln").arg("-f").args([&built, &binary]))?;
         Ok(Program { root: root.to_path_buf(), binary })
+    }
+
+    /// Returns the command for the gates' tests that mostly wait for a timer.
+    pub(crate) fn waiting_tests(&self, toolbox: &Toolbox) -> Command {
+        let mut command = self.pytest(toolbox);
+        command.args(WAITING).args(["-m", "waits and not prove", EXTERNAL_DIRECTORY]);
+        command
+    }
+
+    /// Returns the command for the gates' other tests. They give way to those that wait, which measure times.
+    pub(crate) fn working_tests(&self, toolbox: &Toolbox) -> Command {
+        let mut command = self.within(tools::command("nice"), toolbox);
+        command.args(["-n", "3"]).arg(toolbox.python()).args(PYTEST).args(WORKING);
+        command.args(["-m", "not waits and not prove", EXTERNAL_DIRECTORY]);
+        command
     }
 
     /// Returns the pytest command, without the names of tests.
     pub(crate) fn pytest(&self, toolbox: &Toolbox) -> Command {
         let mut command = self.within(tools::command(toolbox.python()), toolbox);
-        command.args(["-m", "pytest", "-q", "-p", "no:cacheprovider"]);
+        command.args(PYTEST);
         command
     }
 

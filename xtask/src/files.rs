@@ -1,6 +1,7 @@
 //! The files of the project as git sees them: tracked, and new ones that are not ignored.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,22 +25,12 @@ pub(crate) struct Tree {
 impl Tree {
     /// Reads the tree below `root`, which must be a git working copy.
     pub(crate) fn load(root: &Path) -> Result<Tree, String> {
-        let listing = Command::new("git")
-            .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
-            .current_dir(root)
-            .output()
-            .map_err(|error| format!("git cannot be run: {error}"))?;
-        if !listing.status.success() {
-            return Err(format!("git ls-files failed: {}", String::from_utf8_lossy(&listing.stderr).trim()));
-        }
-        let mut tree = Tree::default();
-        for path in String::from_utf8_lossy(&listing.stdout).split('\0').filter(|path| !path.is_empty()) {
-            // Git still lists a file that was deleted from the disk but not yet from the index.
-            let Ok(bytes) = std::fs::read(root.join(path)) else { continue };
-            let text = Some(bytes).filter(|bytes| bytes.len() <= TEXT_BYTES_MAX);
-            tree.files.insert(path.to_owned(), text.and_then(|bytes| String::from_utf8(bytes).ok()));
-        }
-        Ok(tree)
+        let text = |bytes: Vec<u8>| {
+            Some(bytes)
+                .filter(|bytes| bytes.len() <= TEXT_BYTES_MAX)
+                .and_then(|bytes| String::from_utf8(bytes).ok())
+        };
+        Ok(Tree { files: read_all(root, text)? })
     }
 
     /// Returns the text files, ordered by path.
@@ -52,6 +43,27 @@ impl Tree {
         let owned = |(path, text): &(&str, &str)| ((*path).to_owned(), Some((*text).to_owned()));
         Tree { files: files.iter().map(owned).collect() }
     }
+}
+
+/// Returns a digest of each file of the project. Only the same build of this program is sure to get the same ones.
+pub(crate) fn digests(root: &Path) -> Result<BTreeMap<String, u64>, String> {
+    read_all(root, |bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(bytes))
+}
+
+/// Returns what `make` makes of the bytes of each file of the project.
+fn read_all<T>(root: &Path, make: impl Fn(Vec<u8>) -> T) -> Result<BTreeMap<String, T>, String> {
+    let listing = Command::new("git")
+        .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
+        .current_dir(root)
+        .output()
+        .map_err(|error| format!("git cannot be run: {error}"))?;
+    if !listing.status.success() {
+        return Err(format!("git ls-files failed: {}", String::from_utf8_lossy(&listing.stderr).trim()));
+    }
+    let paths = String::from_utf8_lossy(&listing.stdout);
+    // Git still lists a file that was deleted from the disk but not yet from the index.
+    let read = |path: &str| Some((path.to_owned(), make(std::fs::read(root.join(path)).ok()?)));
+    Ok(paths.split('\0').filter(|path| !path.is_empty()).filter_map(read).collect())
 }
 
 /// Returns the text of a file, or `None` if it cannot be read.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 mod args;
 mod bench;
+mod changes;
 mod engines;
 mod external;
 #[expect(
@@ -16,6 +17,7 @@ mod package;
 mod prerequisites;
 mod prove;
 mod python_packages;
+mod report;
 mod rust_tests;
 #[expect(
     clippy::disallowed_methods,
@@ -43,11 +45,14 @@ fn main() -> ExitCode {
             println!("{}", args::USAGE);
             Ok(())
         }
-        Command::Test(options) if !options.is_quick && !test::is_set_up() => return test::set_up(&arguments),
         Command::Test(options) => test::run(&options, &root),
         Command::Package => package::run(&root),
         Command::Tidy => tidy::run(&root),
         Command::Prove(parts) => prove::run(&parts, &root),
+        Command::ListParts => {
+            print!("{}", prove::list());
+            Ok(())
+        }
         Command::Bench(arguments) => bench::run(&arguments, &root),
     };
     match outcome {

@@ -4,12 +4,19 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::engines::Engines;
+use crate::engines::{Age, Engines};
 use crate::python_packages::Installer;
 use crate::{files, tools};
 
 /// The Python packages with their versions. The path starts at the root.
 const PYTHON_REQUIREMENTS: &str = "xtask/python-requirements.txt";
+
+/// The tests prefer this Python to the one on `PATH`. Distributions optimise theirs by profiles, and one that pyenv has
+/// built can take twice as long.
+const PYTHON_OF_SYSTEM: &str = "/usr/bin/python3";
+
+/// Succeeds in a Python that can make virtual environments, and is of the release that the packages are pinned for.
+const IS_FIT: &str = "import ensurepip, sys, venv; assert sys.version_info[:2] == (3, 11)";
 
 /// Engines in a folder of their own. The newest `DuckDB` has no packaged clients for S3 and Iceberg, and the
 /// newest `DataFusion` cannot read the tables of `PyIceberg`.
@@ -37,6 +44,10 @@ pub(crate) enum Gate {
     External,
     /// Programs that take minutes to build. The tests use them if micromamba can install them ready-made.
     Prebuilt,
+    /// The test runner for `prove`, which is built from source if necessary.
+    Runner,
+    /// Older releases of engines, for `prove`.
+    OlderEngines,
     /// S3 servers for `prove`, which are built from source if necessary.
     Stores,
     /// The program that compares the public items of two commits, for `prove`.
@@ -57,7 +68,7 @@ enum Probe {
     /// The folder of the npm packages has this one.
     NpmPackage(&'static str),
     /// Each release of an engine has its folder.
-    Engines,
+    Engines(Age),
 }
 
 /// How a missing prerequisite is installed.
@@ -68,7 +79,7 @@ enum Install {
     /// Packages from `PyPI`, in a virtual environment of the project.
     PyPi,
     /// Releases of engines from `PyPI`, each in a folder of its own.
-    Engines,
+    Engines(Age),
     /// npm packages, in a folder of the project.
     Npm(&'static [&'static str]),
     /// A package from conda-forge, in a folder of the project. This needs micromamba.
@@ -191,10 +202,16 @@ const TABLE: &[Prerequisite] = &[
         install: Install::PyPi,
     },
     Prerequisite {
-        what: "old and new releases of engines",
+        what: "the newest releases of engines",
         gate: Gate::External,
-        probe: Probe::Engines,
-        install: Install::Engines,
+        probe: Probe::Engines(Age::Newest),
+        install: Install::Engines(Age::Newest),
+    },
+    Prerequisite {
+        what: "older releases of engines",
+        gate: Gate::OlderEngines,
+        probe: Probe::Engines(Age::Older),
+        install: Install::Engines(Age::Older),
     },
     Prerequisite {
         what: "chromium",
@@ -231,6 +248,12 @@ const TABLE: &[Prerequisite] = &[
         gate: Gate::Prebuilt,
         probe: Probe::Succeeds(&["garage", "--version"]),
         install: Install::Conda("garage=2.2"),
+    },
+    Prerequisite {
+        what: "cargo-nextest",
+        gate: Gate::Runner,
+        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
+        install: Install::Cargo { name: "cargo-nextest", version: "0.9.143", options: &["--debug"] },
     },
     Prerequisite {
         what: "s3s-fs",
@@ -319,6 +342,13 @@ impl Toolbox {
         path
     }
 
+    /// Installs the programs of [`Gate::Prebuilt`] if that is possible. The steps that miss one report it.
+    pub(crate) fn provide_prebuilt(&self, may_install: bool) {
+        if tools::succeeds(Command::new("micromamba").arg("--version")) {
+            drop(self.provide(Gate::Prebuilt, may_install));
+        }
+    }
+
     /// Installs everything that `gate` needs, or returns an error that says what to install.
     pub(crate) fn provide(&self, gate: Gate, may_install: bool) -> Result<(), String> {
         let missing = self.missing(gate);
@@ -363,7 +393,7 @@ impl Toolbox {
                     && tools::succeeds(Command::new(self.python()).arg("--version"))
             }
             Probe::NpmPackage(name) => self.web().join("node_modules").join(name).exists(),
-            Probe::Engines => self.engines().are_there(),
+            Probe::Engines(age) => self.engines(*age).are_there(),
         }
     }
 
@@ -377,7 +407,7 @@ impl Toolbox {
         match install {
             Install::Debian(packages) => self.install_debian_packages(packages),
             Install::PyPi => self.install_python_packages(),
-            Install::Engines => self.engines().install(&Installer::of(&self.python())?),
+            Install::Engines(age) => self.engines(age).install(&Installer::of(&self.python())?),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
                 // Node.js has its own list of authorities, but a network may have one that only the system
@@ -434,7 +464,9 @@ impl Toolbox {
     fn install_python_packages(&self) -> Result<(), String> {
         let requirements = self.root.join(PYTHON_REQUIREMENTS);
         files::remove(&self.venv())?;
-        tools::run(Command::new("python3").args(["-m", "venv"]).arg(self.venv()))?;
+        let is_fit = tools::succeeds(Command::new(PYTHON_OF_SYSTEM).args(["-c", IS_FIT]));
+        let python = if is_fit { PYTHON_OF_SYSTEM } else { "python3" };
+        tools::run(Command::new(python).args(["-m", "venv"]).arg(self.venv()))?;
         let installer = Installer::of(&self.python())?;
         tools::run(installer.install().arg("--requirement").arg(&requirements))?;
         let beside = self.venv().join("httpfs");
@@ -458,7 +490,7 @@ impl Toolbox {
                     venv.display()
                 )
             }
-            Install::Engines => self.engines().advice(),
+            Install::Engines(age) => self.engines(age).advice(),
             Install::Npm(packages) => {
                 format!("npm install --prefix {} {}", self.web().display(), packages.join(" "))
             }
@@ -475,8 +507,8 @@ impl Toolbox {
         }
     }
 
-    fn engines(&self) -> Engines {
-        Engines::new(&self.root, &self.tools)
+    fn engines(&self, age: Age) -> Engines {
+        Engines::new(&self.root, &self.tools, age)
     }
 
     fn venv(&self) -> PathBuf {

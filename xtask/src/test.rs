@@ -1,89 +1,72 @@
 //! Runs all checks and tests with one command, the same here and everywhere else. The last lines say what was
 //! skipped.
 
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::thread::ScopedJoinHandle;
 
 use crate::args::TestOptions;
-use crate::external::{self, Program};
+use crate::changes::Changes;
+use crate::external::Program;
 use crate::prerequisites::{Gate, Toolbox};
-use crate::rust_tests::{FEATURES, Runner};
+use crate::report::Report;
+use crate::rust_tests::{self, EVERYTHING};
 use crate::steps::{Outcome, Steps};
 use crate::{tidy, tools};
 
-/// The tests that run with the locks and atomics of a model checker. Other unit tests cannot run with these.
-/// The `loghold` program has no library and so no such tests. It is named all the same, so that cargo selects
-/// the same features of shared dependencies as in the step before, and need not build them again.
-const INTERLEAVINGS: [&str; 14] = [
-    "test",
-    "--quiet",
-    // Optimising these two would take longer than the tests do.
-    "--config=profile.test.package.data-manager.opt-level=0",
-    "--config=profile.test.package.rtrans.opt-level=0",
-    "--package",
-    "loghold",
-    "--package",
-    "data-manager",
-    "--package",
-    "rtrans",
-    "--lib",
-    "--features",
-    "data-manager/interleavings,rtrans/interleavings,data-manager/serde,rtrans/async,rtrans/serde,sealer/serde,host/default",
-    "interleavings::",
-];
-
-/// The whole run builds most things once and for no debugger. With these settings that takes the least work.
-const BUILD_ONCE: [(&str, &str); 3] = [
-    ("CARGO_INCREMENTAL", "0"),
-    ("CARGO_PROFILE_DEV_DEBUG", "false"),
-    ("CARGO_PROFILE_TEST_CODEGEN_UNITS", "1"),
-];
-
-/// Whether each setting for the whole run has a value, which may be the user's own.
-pub(crate) fn is_set_up() -> bool {
-    BUILD_ONCE.iter().all(|(name, _)| std::env::var_os(name).is_some())
-}
-
-/// Starts this program again with the missing settings, so that every cargo below it has them.
-pub(crate) fn set_up(arguments: &[String]) -> ExitCode {
-    let missing = BUILD_ONCE.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
-    let error = Command::new("/proc/self/exe").arg0("xtask").args(arguments).envs(missing).exec();
-    eprintln!("xtask cannot start itself again: {error}");
-    ExitCode::FAILURE
-}
-
-/// Runs the steps until one fails. The last lines printed are the summaries of the test runner.
+/// Runs the steps until one fails. The last lines printed are the summaries of the test runners.
 pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
-    let target = tools::target_directory(&tools::metadata(root)?)?;
+    let metadata = tools::metadata(root)?;
+    let target = tools::target_directory(&metadata)?;
+    let changes = Changes::read(root, &target)?;
     let toolbox = Toolbox::new(root, &target);
     let mut steps = Steps::start();
     let without_external = lint_and_install(&mut steps, options, root, &toolbox)?;
     steps.make("tidy", || tidy::run(root))?;
     steps.run("dependencies", || dependencies(root, &toolbox))?;
+    if without_external.is_none() {
+        steps.make("Python", || python(root, &toolbox))?;
+        steps.make("JavaScript", || javascript(root, &toolbox))?;
+    }
     let program = steps.make("building the tests", || Program::build(root, &target))?;
-    let runner = Runner::new(root, &toolbox);
-    let summaries = std::thread::scope(|scope| {
-        let others = steps.make("tests", || runner.others())?;
-        cargo_step(&mut steps, root, "interleavings", &INTERLEAVINGS)?;
-        let doctests = ["test", "--quiet", "--workspace", "--doc"];
-        cargo_step(&mut steps, root, "doctests", &[&doctests[..], &FEATURES].concat())?;
-        steps.make("documents", || documents(root))?;
-        // The steps above fill all cores. Beside them a proof would use up its time limit while it hardly runs.
-        let proofs = scope.spawn(|| runner.proofs());
-        if let Some(reason) = without_external {
-            steps.run("external tests", || Ok(Outcome::LeftOut(reason)))?;
-        } else {
-            steps.make("Python", || python(root, &toolbox))?;
-            steps.make("JavaScript", || javascript(root, &toolbox))?;
-            steps.make("external tests", || external::run(&program, &toolbox))?;
-        }
-        Ok::<_, String>([steps.make("the rest of the proofs", || joined(proofs))?, others])
-    })?;
-    eprintln!("{}{}", steps.times(), steps.summary());
-    summaries.iter().flatten().for_each(|summary| eprintln!("{summary}"));
+    let may_choose = options.is_quick && rust_tests::has_nextest(root, &toolbox);
+    let chosen = changes.packages(&metadata).filter(|_| may_choose);
+    if chosen.is_none() {
+        changes.forget()?;
+    }
+    let mut reports = vec![steps.make("tests", || rust_tests::run(root, &toolbox, chosen.as_ref()))?];
+    changes.note_pass()?;
+    if chosen.is_some() {
+        let reason = "--quick, and they have passed with the same code".to_owned();
+        steps.run("tests of unchanged crates", || Ok(Outcome::LeftOut(reason)))?;
+    }
+    if let Some(reason) = without_external {
+        steps.make("doctests and documents", || documents(root))?;
+        steps.run("external tests", || Ok(Outcome::LeftOut(reason)))?;
+    } else {
+        reports.extend(external(&mut steps, root, &program, &toolbox)?);
+    }
+    eprintln!("{}{}{}", Report::slowest_files(&reports), steps.times(), steps.summary());
+    reports.iter().flat_map(Report::last_lines).for_each(|line| eprintln!("{line}"));
     Ok(())
+}
+
+/// Runs the external tests that wait beside those that work. After the former, the documents use the time that the
+/// latter leave.
+fn external(
+    steps: &mut Steps,
+    root: &Path,
+    program: &Program,
+    toolbox: &Toolbox,
+) -> Result<[Report; 2], String> {
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| {
+            let report = Report::of(program.waiting_tests(toolbox))?;
+            documents(root).map(|()| report)
+        });
+        let working = steps.make("external tests", || Report::of(program.working_tests(toolbox)))?;
+        Ok([steps.make("the rest of waiting tests and documents", || joined(waiting))?, working])
+    })
 }
 
 /// Runs the linters while the tools of the later steps are installed, which mostly waits for the network.
@@ -98,10 +81,7 @@ fn lint_and_install(
     std::thread::scope(|scope| {
         let coming =
             (!options.is_quick).then(|| scope.spawn(|| toolbox.provide(Gate::External, may_install)));
-        if tools::succeeds(Command::new("micromamba").arg("--version")) {
-            // If one of these programs is missing, the steps that use it report that.
-            drop(toolbox.provide(Gate::Prebuilt, may_install));
-        }
+        toolbox.provide_prebuilt(may_install);
         cargo_step(steps, root, "format", &["fmt", "--all", "--check"])?;
         let clippy =
             ["clippy", "--quiet", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"];
@@ -118,10 +98,22 @@ fn joined<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, Strin
     thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
 }
 
-/// Builds the pages of the crates. With the examples, cargo selects the features that it selected for clippy,
-/// and need not check the dependencies again.
+/// Runs the examples in the comments, and builds the pages of the crates. Both give way to tests beside them.
 fn documents(root: &Path) -> Result<(), String> {
-    let mut command = tools::cargo(root);
+    let cargo = || {
+        let mut command = tools::command("nice");
+        command.current_dir(root).args(["-n", "19"]).arg(tools::cargo(root).get_program());
+        command
+    };
+    // Only a failure is shown, because the lines of other tests may come meanwhile.
+    let mut doctests = cargo();
+    doctests.args(["test", "--quiet", "--doc"]).args(EVERYTHING);
+    let mut printed = Vec::new();
+    let ended = tools::run_and_read(doctests, |line| printed.push(line.to_owned()));
+    ended.map_err(|reason| format!("{}\n{reason}", printed.join("\n")))?;
+    // With the examples, cargo selects the features that it selected for clippy, and need not check the dependencies
+    // again.
+    let mut command = cargo();
     command.args([
         "doc",
         "--quiet",

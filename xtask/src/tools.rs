@@ -1,7 +1,7 @@
 //! Runs other programs, and reports how they failed.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
@@ -33,7 +33,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Returns an error that names the command, unless it has succeeded.
-pub(crate) fn passed(command: &Command, ended: io::Result<ExitStatus>) -> Result<(), String> {
+fn passed(command: &Command, ended: io::Result<ExitStatus>) -> Result<(), String> {
     match ended {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{} failed: {status}", shown(command))),
@@ -60,44 +60,19 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
         .map_err(|_| format!("{} printed something that is not text", shown(command)))
 }
 
-/// The stream that has the lines to keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stream {
-    /// Its stdout.
-    Stdout,
-    /// Its stderr.
-    Stderr,
-}
-
-/// Runs a command, and passes one of its streams on to stderr at once. Returns the last line of that stream
-/// that `is_wanted` accepts, even if the command fails.
-pub(crate) fn run_and_keep(
-    command: &mut Command,
-    stream: Stream,
-    is_wanted: fn(&str) -> bool,
-) -> (Result<(), String>, Option<String>) {
-    let piped = match stream {
-        Stream::Stdout => command.stdout(Stdio::piped()),
-        Stream::Stderr => command.stderr(Stdio::piped()),
-    };
-    let mut child = match piped.spawn() {
-        Ok(child) => child,
-        Err(error) => return (Err(format!("{} cannot be run: {error}", shown(command))), None),
-    };
-    let mut kept = None;
-    let pipe: Option<Box<dyn Read>> = match stream {
-        Stream::Stdout => child.stdout.take().map(|pipe| Box::new(pipe) as _),
-        Stream::Stderr => child.stderr.take().map(|pipe| Box::new(pipe) as _),
-    };
-    for line in pipe.into_iter().flat_map(|pipe| BufReader::new(pipe).split(b'\n')) {
-        let Ok(bytes) = line else { break };
-        let line = String::from_utf8_lossy(&bytes).into_owned();
-        eprintln!("{line}");
-        if is_wanted(&line) {
-            kept = Some(line.trim().to_owned());
-        }
+/// Runs a command, and hands over each line of its stdout and stderr as it comes.
+pub(crate) fn run_and_read(mut command: Command, mut take: impl FnMut(&str)) -> Result<(), String> {
+    let shown = shown(&command);
+    let failed = |error| format!("{shown} cannot be run: {error}");
+    let (output, input) = io::pipe().map_err(failed)?;
+    command.stdout(input.try_clone().map_err(failed)?).stderr(input);
+    let mut child = command.spawn().map_err(failed)?;
+    // The command has the pipe's input open too, so the output would never end.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+        take(&String::from_utf8_lossy(&line));
     }
-    (passed(command, child.wait()), kept)
+    passed(&command, child.wait())
 }
 
 /// Returns the command as a person would type it.
