@@ -31,6 +31,8 @@ def pytest_collection_modifyitems(items):
 
 def pytest_configure(config):
     config.option.tbstyle = "short"
+    # kafka-python would repeat these hundreds of times.
+    config.addinivalue_line("filterwarnings", "ignore:(read|open)_text is deprecated:DeprecationWarning")
     config.addinivalue_line("markers", "waits: it mostly waits for a timer, so the gates run it beside the tests that work")
     config.addinivalue_line("markers", "prove(part): the gates leave it to this part of `cargo xtask prove`")
 
@@ -40,6 +42,8 @@ def pytest_terminal_summary(terminalreporter):
     for report in terminalreporter.stats.get("skipped", []):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
         terminalreporter.write_line(f"LEFT OUT: {report.nodeid}: {reason}", yellow=True, bold=True)
+    if any(" is missing, so " in warning.message for warning in terminalreporter.stats.get("warnings", [])):
+        terminalreporter.write_line("LEFT OUT: recorded data: the warnings name the missing files", yellow=True, bold=True)
 
 
 @pytest.hookimpl(wrapper=True)

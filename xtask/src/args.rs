@@ -7,9 +7,9 @@ pub(crate) const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   test [--quick] [--skip-external] [--no-install]
-        every gate, in the order in which they fail fastest
+        every gate, the linters first
         --quick          without the tests that need other programs (nginx, Python, an S3 server), and without
-                         those of crates that have passed and not changed since
+                         those that no change since their last pass can affect
         --skip-external  without the tests that need other programs, if one of those is missing
         --no-install     install nothing; say what is missing
   package
@@ -58,7 +58,9 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
     let Some((name, rest)) = arguments.split_first() else { return Ok(Command::Help) };
     match name.as_str() {
         "help" | "-h" | "--help" => Ok(Command::Help),
-        "test" | "prove" if rest.iter().any(|word| word == "-h" || word == "--help") => Ok(Command::Help),
+        "test" | "prove" | "tidy" | "package" if rest.iter().any(|word| word == "-h" || word == "--help") => {
+            Ok(Command::Help)
+        }
         "test" => parse_test(rest).map(Command::Test),
         "tidy" | "package" if !rest.is_empty() => {
             Err(format!("{name} takes no arguments, but got `{}`", rest.join(" ")))

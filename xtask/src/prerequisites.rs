@@ -369,7 +369,8 @@ impl Toolbox {
             self.install_debian_packages(&packages)?;
         }
         for install in installable.into_iter().filter(|install| install.debian().is_empty()) {
-            eprintln!("    installing: {}", self.advice(install));
+            let row = missing.iter().find(|row| row.install == install);
+            eprintln!("    installing: {}", row.map_or("", |row| row.what));
             self.install(install)?;
         }
         match self.missing(gate).as_slice() {

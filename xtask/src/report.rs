@@ -119,8 +119,11 @@ mod tests {
             read("4.00s call     tests/a.py::test_one[a b]\n0.25s setup    tests/a.py::test_one[a b]");
         let (working, _) = read("0.75s teardown tests/a.py::test_two");
         let table = Report::slowest_files(&[rust, waiting, working]);
-        let rows: Vec<_> =
-            table.lines().skip(1).map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        let rows: Vec<_> = table
+            .lines()
+            .filter(|row| row.starts_with(' '))
+            .map(|row| row.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect();
         assert_eq!(rows, ["tests/a.py 5.0 s", "rtrans::it proof::model 3.5 s", "rtrans::hostile 0.1 s"]);
     }
 

@@ -67,6 +67,12 @@ impl Steps {
         Ok(made.expect("a step that has passed has its result"))
     }
 
+    /// Takes over the steps that have run beside the last one.
+    pub(crate) fn add_from_beside(&mut self, beside: Steps) {
+        self.done.extend(beside.done.into_iter().map(|(name, time)| (format!("  beside it: {name}"), time)));
+        self.left_out.extend(beside.left_out);
+    }
+
     /// Returns one line about the whole run, if nothing failed.
     pub(crate) fn summary(&self) -> String {
         let left_out = match self.left_out.as_slice() {

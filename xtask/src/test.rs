@@ -22,8 +22,6 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     let toolbox = Toolbox::new(root, &target);
     let mut steps = Steps::start();
     let without_external = lint_and_install(&mut steps, options, root, &toolbox)?;
-    steps.make("tidy", || tidy::run(root))?;
-    steps.run("dependencies", || dependencies(root, &toolbox))?;
     if without_external.is_none() {
         steps.make("Python", || python(root, &toolbox))?;
         steps.make("JavaScript", || javascript(root, &toolbox))?;
@@ -46,7 +44,8 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     } else {
         reports.extend(external(&mut steps, root, &program, &toolbox)?);
     }
-    eprintln!("{}{}{}", Report::slowest_files(&reports), steps.times(), steps.summary());
+    eprintln!("{}The steps:\n{}{}", Report::slowest_files(&reports), steps.times(), steps.summary());
+    eprintln!("The gates leave long repetitions, older engines and packages to `cargo xtask prove --short`.");
     reports.iter().flat_map(Report::last_lines).for_each(|line| eprintln!("{line}"));
     Ok(())
 }
@@ -60,12 +59,18 @@ fn external(
     toolbox: &Toolbox,
 ) -> Result<[Report; 2], String> {
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| {
-            let report = Report::of(program.waiting_tests(toolbox))?;
-            documents(root).map(|()| report)
+        let beside = scope.spawn(|| {
+            let mut steps = Steps::start();
+            let waiting =
+                steps.make("external tests that wait", || Report::of(program.waiting_tests(toolbox)))?;
+            steps.make("doctests and documents", || documents(root))?;
+            Ok((steps, waiting))
         });
-        let working = steps.make("external tests", || Report::of(program.working_tests(toolbox)))?;
-        Ok([steps.make("the rest of waiting tests and documents", || joined(waiting))?, working])
+        let working =
+            steps.make("external tests that work", || Report::of(program.working_tests(toolbox)))?;
+        let (beside, waiting) = joined(beside)?;
+        steps.add_from_beside(beside);
+        Ok([waiting, working])
     })
 }
 
@@ -83,11 +88,13 @@ fn lint_and_install(
             (!options.is_quick).then(|| scope.spawn(|| toolbox.provide(Gate::External, may_install)));
         toolbox.provide_prebuilt(may_install);
         cargo_step(steps, root, "format", &["fmt", "--all", "--check"])?;
+        steps.make("tidy", || tidy::run(root))?;
+        steps.run("dependencies", || dependencies(root, toolbox))?;
         let clippy =
             ["clippy", "--quiet", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"];
         cargo_step(steps, root, "clippy", &clippy)?;
         let Some(coming) = coming else { return Ok(Some("--quick".to_owned())) };
-        steps.make("the rest of the installation", || match joined(coming) {
+        steps.make("waiting for the installation", || match joined(coming) {
             Err(reason) if options.may_skip_external => Ok(Some(reason)),
             provided => provided.map(|()| None),
         })

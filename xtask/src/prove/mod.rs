@@ -40,6 +40,11 @@ pub(crate) fn short_parts() -> Vec<&'static Part> {
 /// If no part has one of the names.
 pub(crate) fn parts(names: &[String]) -> Result<Vec<&'static Part>, String> {
     if let Some(unknown) = names.iter().find(|name| all().all(|part| part.name != **name)) {
+        // The shell hands over a name without quotes as several words.
+        let whole = names.join(" ");
+        if all().any(|part| part.name == whole) {
+            return Err(format!("a name with blanks needs quotes: prove \"{whole}\""));
+        }
         let near = nearest(unknown).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
         let known: Vec<_> = all().map(|part| format!("`{}`", part.name)).collect();
         return Err(format!("prove has no part `{unknown}`{near}\nits parts: {}", known.join(", ")));
@@ -65,7 +70,8 @@ pub(crate) fn list() -> String {
     let group = |title: &str, parts: &[Part]| {
         let minutes: u32 = parts.iter().map(|part| part.minutes).sum();
         parts.iter().fold(format!("{title}: {minutes} minutes on two slow cores\n"), |mut text, part| {
-            let _cannot_fail = writeln!(text, "  {:width$}  {:>3} min", part.name, part.minutes);
+            let root = if matches!(part.tests, Tests::Mounting(_)) { ", as root" } else { "" };
+            let _cannot_fail = writeln!(text, "  {:width$}  {:>3} min{root}", part.name, part.minutes);
             text
         })
     };
@@ -204,6 +210,11 @@ mod tests {
         for far in ["it", ""] {
             assert!(!named(&[far]).unwrap_err().contains("did you mean"), "{far}");
         }
+    }
+
+    #[test]
+    fn a_name_without_its_quotes_is_not_taken_for_another_part() {
+        assert!(named(&["crash", "images"]).unwrap_err().ends_with("prove \"crash images\""));
     }
 
     #[test]
