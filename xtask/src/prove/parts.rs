@@ -36,7 +36,7 @@ pub(super) enum Tests {
 pub(super) const SHORT: &[Part] = &[
     Part {
         name: "repetitions in Rust",
-        minutes: 9,
+        minutes: 8,
         needs: &[],
         tests: Tests::Rust(
             "package(rtrans) | package(sealer) | binary(joint) | (package(data-manager) & kind(lib))",
@@ -50,9 +50,9 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Hold("test(/^model::/)"),
         variables: &[],
     },
-    Part { name: "repetitions of faults", minutes: 5, needs: &[], tests: Tests::Repeating, variables: &[] },
+    Part { name: "repetitions of faults", minutes: 4, needs: &[], tests: Tests::Repeating, variables: &[] },
     Part { name: "timers", minutes: 1, needs: &[], tests: Tests::Marked, variables: &[] },
-    Part { name: "large cases", minutes: 4, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
         name: "older engines",
         minutes: 2,
@@ -60,7 +60,7 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Marked,
         variables: &[],
     },
-    Part { name: "packages", minutes: 6, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "packages", minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
 ];
 
 /// The parts with far larger counts, or with large programs. Their times are estimated from their counts. `x 4` in a
