@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use crate::args::log::LogCommand;
+use crate::args::settings::Settings;
 use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, OutputFormat};
 use crate::commands::{
     apply, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
 };
-use crate::exit::{Failure, Outcome};
-use crate::settings::Settings;
+use crate::process::exit::{Failure, Outcome};
 use crate::{config, server};
 
 /// Runs a command to its end.

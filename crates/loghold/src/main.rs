@@ -1,52 +1,26 @@
 //! The `loghold` program: parses the command line, runs the command, and ends with its exit code.
 
-mod absent;
 mod args;
-mod block_range;
-mod chunk_report;
 mod commands;
 mod config;
-mod confirm;
-mod context;
 mod dispatch;
-mod exit;
-mod fetched;
-mod fields;
-mod file_list;
 mod health;
-mod id_prefix;
 mod import;
-mod input;
-mod logs;
-mod loss_report;
-mod mirror;
-mod notes;
-mod operation;
-mod output;
-mod owner;
-mod path_report;
-mod progress;
-mod protocol;
-mod record_range;
+mod operations;
+mod plans;
+mod process;
 #[cfg(feature = "nats")]
 mod relay;
-mod remote;
-mod runtime;
-mod secrets;
-mod selection;
+mod reports;
 mod server;
-mod settings;
-mod size_limit;
-mod stop;
-mod stop_signal;
-mod store_dir;
-mod table_report;
-mod timestamp;
-mod wishes;
+mod terminal;
+mod text;
 
 use std::process::ExitCode;
 
-use crate::exit::Outcome;
+use crate::process::exit::Outcome;
+use crate::process::size_limit;
+use crate::terminal::{logs, output};
 
 fn main() -> ExitCode {
     host::survive_size_limit();

@@ -278,7 +278,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "a log that another process writes is followed in a thread; servers that fail are asked again after a pause",
     },
     Allowed {
-        file: "crates/loghold/src/commands/fleet/join.rs",
+        file: "crates/loghold/src/operations/join.rs",
         kinds: &[Clocks],
         reason: "the store does not report a new plan, so it is asked at intervals",
     },
@@ -298,7 +298,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the store does not report a new sign of life, so it is asked at intervals",
     },
     Allowed {
-        file: "crates/loghold/src/commands/chunk/verify.rs",
+        file: "crates/loghold/src/operations/verify.rs",
         kinds: &[Clocks],
         reason: "how often progress is drawn",
     },
@@ -323,28 +323,28 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "waits for a daemon that starts again",
     },
     Allowed {
-        file: "crates/loghold/src/runtime.rs",
+        file: "crates/loghold/src/process/runtime.rs",
         kinds: &[Spawns],
         reason: "starts the threads of commands: those that wait for ^C, read stdin or trim a log in the meantime",
     },
     Allowed {
-        file: "crates/loghold/src/stop.rs",
+        file: "crates/loghold/src/process/stop.rs",
         kinds: &[Locks, Spawns],
         reason: "the cell that says that a signal came, and a task that ends once the runtime has looked for one",
     },
     Allowed {
-        file: "crates/loghold/src/fetched.rs",
+        file: "crates/loghold/src/operations/fetched.rs",
         kinds: &[Clocks],
         reason: "the time after which the user wants to wait no longer",
     },
     Allowed { file: "crates/service/src/waiting.rs", kinds: &[Clocks], reason: "how often progress is told" },
     Allowed {
-        file: "crates/loghold/src/input.rs",
+        file: "crates/loghold/src/process/input.rs",
         kinds: &[Files],
         reason: "files that the user names on the command line",
     },
     Allowed {
-        file: "crates/loghold/src/remote.rs",
+        file: "crates/loghold/src/commands/chunk/remote.rs",
         kinds: &[Clocks],
         reason: "waits as long as a source asks before the next try of a listing",
     },
@@ -611,7 +611,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "counters that anybody may read",
     },
     Allowed {
-        file: "crates/loghold/src/output.rs",
+        file: "crates/loghold/src/terminal/output.rs",
         kinds: &[Locks],
         reason: "whether stderr is for programs, settled once for the whole process",
     },
@@ -631,12 +631,17 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "how often the state is shown",
     },
     Allowed {
-        file: "crates/loghold/src/owner.rs",
-        kinds: &[Files, Locks, Spawns],
-        reason: "a directory's handle, to name a socket in it; the lines of an answer, which several parts say; what speaks HTTP",
+        file: "crates/loghold/src/operations/owner.rs",
+        kinds: &[Files, Spawns],
+        reason: "a directory's handle, to name a socket in it; what speaks HTTP",
     },
     Allowed {
-        file: "crates/loghold/src/wishes.rs",
+        file: "crates/loghold/src/terminal/asker.rs",
+        kinds: &[Locks],
+        reason: "the lines of an answer, which several parts say",
+    },
+    Allowed {
+        file: "crates/loghold/src/operations/wishes.rs",
         kinds: &[Locks],
         reason: "one file that several commands write anew",
     },

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::args::dir::dir;
 use crate::args::sealing::parse_store;
-use crate::block_range::parse_block_range_from;
+use crate::text::block_range::parse_block_range_from;
 use quantity::parse_duration;
 
 use super::Blocks;

@@ -12,7 +12,7 @@ use url::Url;
 
 use crate::args::ImportArguments;
 use crate::args::sealing::parse_store;
-use crate::block_range::{parse_block, parse_block_range_from};
+use crate::text::block_range::{parse_block, parse_block_range_from};
 
 pub(crate) const FLEET_HELP: &str = "\
 The workers of a fleet share the chunks of a store. They need no other server: each worker writes to the store which chunks it has, and a planner \

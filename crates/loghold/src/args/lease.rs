@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum, ValueHint};
 
 use crate::args::Blocks;
 use crate::args::serve::parse_daemon;
-use crate::block_range::parse_block_range;
+use crate::text::block_range::parse_block_range;
 use data_manager::dataset::Dataset;
 use quantity::parse_duration;
 use serde::{Deserialize, Serialize};

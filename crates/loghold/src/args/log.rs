@@ -10,8 +10,8 @@ use rtrans::{Level, Parameters, Scheduling, TypeNo};
 use crate::args::dir::dir;
 #[cfg(feature = "nats")]
 use crate::args::relay::{self, RelayArguments, StreamArguments};
-use crate::record_range::{RecordRange, parse_record, parse_record_range};
-use crate::timestamp::{Moment, parse_moment};
+use crate::text::record_range::{RecordRange, parse_record, parse_record_range};
+use crate::text::timestamp::{Moment, parse_moment};
 use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
 use streams::Keep;
 

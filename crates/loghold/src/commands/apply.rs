@@ -1,42 +1,12 @@
 //! `loghold apply`: makes the sealed chunks of a store the wanted set, and fetches them. It can continue with
 //! new chunks as they are sealed.
 
-use chunk_store::{Manifest, ManifestChain, missing_dir};
-use data_manager::ChunkRef;
-use data_manager::data_chunk::hex_id;
-use data_manager::status::ChunkProgress;
-use serde::{Deserialize, Serialize};
-use service::{Error, Follower, Following, HotCopy, Lag, Listener, Notice, Overall, Stuck};
-
 use crate::args::apply::ApplyArguments;
-use crate::block_range::show_block_range;
-use crate::chunk_report::BlocksReport;
-use crate::commands::chunk::get::is_in_bucket;
-use crate::commands::log::of_consumer;
-use crate::context::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::operation::{Operation, Rows, Work};
-use crate::output::Stream;
-use crate::path_report::PathReport;
-use crate::progress::Progress;
-use crate::runtime::{run_until_stopped, runtime};
-use crate::settings::Settings;
-use crate::store_dir::expect_store;
-use quantity::counted;
-use tokio::sync::watch;
-
-const GO_ON: &str = "run the same command again to continue";
-
-/// A chunk that has arrived. Its fields are an interface.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Arrived {
-    id: String,
-    dataset: String,
-    block_range: BlocksReport,
-    sequence: u64,
-    #[serde(flatten)]
-    path: PathReport,
-}
+use crate::args::settings::Settings;
+use crate::operations::apply::{open, print};
+use crate::operations::context::Context;
+use crate::process::exit::{Exit, Outcome};
+use crate::terminal::output::Stream;
 
 pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> Outcome<Exit> {
     // `serve` has another working directory.
@@ -50,119 +20,4 @@ pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> Outcome
     let mut out = Stream::new(settings.format);
     let ended = access.ask_for_rows(&arguments, &mut |row| print(&row, &mut out));
     ended.and_then(|exit| out.end().map(|()| exit))
-}
-
-/// Like [`run`], for a job inside `serve`.
-pub(crate) fn apply(arguments: &ApplyArguments, work: &Work, out: &mut Stream) -> Outcome<Exit> {
-    arguments.run(work, &mut |row| print(&row, out))
-}
-
-fn print(arrived: &Arrived, out: &mut Stream) -> Outcome<()> {
-    let line = format!("{}  {}", arrived.id, show_block_range(&arrived.block_range.range()));
-    out.print_line(arrived, &line)
-}
-
-impl Operation for ApplyArguments {
-    const NAME: &'static str = "apply";
-    type Row = Arrived;
-    type Report = Exit;
-
-    fn reads_bucket(&self) -> bool {
-        is_in_bucket(self.from.as_str())
-    }
-
-    fn run(&self, work: &Work, row: &mut Rows<'_, Arrived>) -> Outcome<Exit> {
-        let chain = open(self, &work.settings)?;
-        let hot_copy = self.log.as_ref().map(|log| HotCopy::open(log, &self.consumer)).transpose();
-        let hot_copy = hot_copy.map_err(|error| of_consumer(&self.consumer, error))?;
-        let following = Following {
-            store: self.from.to_string(),
-            blocks: self.blocks.clone(),
-            patience: self.patience,
-            is_endless: self.follow,
-        };
-        let mut follower = Follower::new(&work.hold, following, chain, hot_copy);
-        let progress = Progress::new(&work.notes);
-        let mut printer = Printer { row, progress, lag: &work.lag, failure: None };
-        let ended = run_until_stopped(runtime()?, work.until.clone(), async {
-            match follower.run(&mut printer).await {
-                Ok(0) => Ok(Exit::Done),
-                Ok(lost) => {
-                    let message = format!("{} could not be had", counted(lost, "chunk"));
-                    Err(Failure::new(Exit::Incomplete, message).hint(GO_ON))
-                }
-                Err(error) => Err(failure(error)),
-            }
-        });
-        printer.progress.finish();
-        work.close();
-        printer.failure.map_or(ended, Err)
-    }
-}
-
-/// Opens the store, or returns `None` if it is followed and does not exist yet. A store that is applied only
-/// once has to exist, or its name is misspelt.
-fn open(arguments: &ApplyArguments, settings: &Settings) -> Outcome<Option<ManifestChain>> {
-    let store = arguments.from.as_str();
-    if arguments.follow && missing_dir(store).is_some() {
-        return Ok(None);
-    }
-    expect_store(store)?;
-    Ok(Some(ManifestChain::of(&settings.store(store)?)))
-}
-
-/// Reports each chunk that has arrived, and shows everything else as notes and progress.
-struct Printer<'a, 'b> {
-    row: &'a mut Rows<'b, Arrived>,
-    lag: &'a watch::Sender<Option<Lag>>,
-    progress: Progress,
-    /// Why nothing can be printed any more.
-    failure: Option<Failure>,
-}
-
-impl Listener for Printer<'_, '_> {
-    fn notice(&mut self, notice: Notice) {
-        self.progress.notice(notice);
-    }
-
-    fn progress(&mut self, elapsed: std::time::Duration, overall: &Overall, in_flight: &[ChunkProgress]) {
-        self.progress.progress(elapsed, overall, in_flight);
-    }
-
-    fn lag(&mut self, lag: Lag) {
-        self.lag.send_replace(Some(lag));
-    }
-
-    fn arrived(&mut self, chunk: &Manifest, pin: &ChunkRef) -> Result<(), Error> {
-        let arrived = Arrived {
-            id: hex_id(&pin.id()),
-            dataset: chunk.dataset.clone(),
-            block_range: BlocksReport::from(&pin.block_range()),
-            sequence: chunk.sequence,
-            path: PathReport::new(pin.path()),
-        };
-        let row = &mut self.row;
-        let reported = self.progress.aside(|| row(arrived));
-        reported.map_err(|failure| {
-            self.failure = Some(failure);
-            Error::Unheard
-        })
-    }
-}
-
-fn failure(error: Error) -> Failure {
-    match error {
-        Error::Stuck { stuck, chunks_left } => {
-            let (exit, advice) = match stuck {
-                Stuck::NoRoom(_) => (Exit::DiskFull, "free some space"),
-                Stuck::DiskFailed(_) => (Exit::Error, "see to the disk"),
-            };
-            let left = counted(chunks_left, "chunk");
-            Failure::new(exit, format!("{stuck}; {left} not fetched")).hint(format!("{advice}; {GO_ON}"))
-        }
-        Error::OtherLog(_) => Failure::new(Exit::Error, error.to_string())
-            .hint("name with --log the log that is sealed into this store"),
-        Error::Dataset(_) => Failure::usage(error.to_string()),
-        other => other.into(),
-    }
 }

@@ -1,69 +1,14 @@
 //! `loghold debug bundle`: prints one document for a bug report. It contains no secrets: only the names of
 //! variables, and URLs without credentials.
 
-use std::thread::available_parallelism;
-
-use host::Clock;
-use serde::{Deserialize, Serialize};
-
 use crate::args::OutputFormat;
-use crate::commands::lease::LeaseReport;
-use crate::commands::status::report::StatusReport;
-use crate::context::Context;
-use crate::exit::{Exit, Outcome};
-use crate::operation::{Operation, Rows, Work};
-use crate::output::print_object;
-use crate::secrets::without_secrets;
-use crate::settings::Settings;
-use crate::timestamp::show_time;
-
-/// The variables that the program or its clients use begin with these.
-const PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Bundle {
-    time: String,
-    version: String,
-    /// The kernel and the kind of machine.
-    system: String,
-    cores: usize,
-    /// The command line of the process that has the data directory open.
-    command: Vec<String>,
-    variables: Vec<String>,
-    status: StatusReport,
-    leases: Vec<LeaseReport>,
-}
+use crate::args::settings::Settings;
+use crate::operations::bundle::Gathering;
+use crate::operations::context::Context;
+use crate::process::exit::{Exit, Outcome};
+use crate::terminal::output::print_object;
 
 pub(crate) fn bundle(settings: Settings) -> Outcome<Exit> {
     let bundle = Context::new(settings).access(Context::look)?.ask(&Gathering)?;
     print_object(OutputFormat::Json, &bundle, Vec::new)
-}
-
-/// Makes the bundle in the process that has the hold open.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Gathering;
-
-impl Operation for Gathering {
-    const NAME: &'static str = "bundle";
-    type Row = ();
-    type Report = Bundle;
-
-    fn run(&self, Work { hold, health, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
-        let system = rustix::system::uname();
-        let parts = [system.sysname(), system.release(), system.machine()];
-        let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        let mut variables: Vec<String> =
-            variables.filter(|name| PREFIXES.iter().any(|prefix| name.starts_with(prefix))).collect();
-        variables.sort();
-        Ok(Bundle {
-            time: show_time(Clock::system().wall()),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            system: parts.map(|part| part.to_string_lossy().into_owned()).join(" "),
-            cores: available_parallelism().map_or(0, usize::from),
-            command: std::env::args_os().map(|word| without_secrets(&word.to_string_lossy())).collect(),
-            variables,
-            status: StatusReport::of(hold, health),
-            leases: hold.leases().iter().map(LeaseReport::new).collect(),
-        })
-    }
 }

@@ -6,14 +6,14 @@ use demo::{DemoChunk, Step};
 use host::Disk;
 use serde::Serialize;
 
+use crate::args::settings::Settings;
 use crate::args::{DemoArguments, OutputFormat};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::read_text;
-use crate::notes::Notes;
-use crate::output::Stream;
-use crate::path_report::PathReport;
-use crate::settings::Settings;
-use crate::stop::Stop;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_text;
+use crate::process::stop::Stop;
+use crate::reports::path::PathReport;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::Stream;
 
 /// The largest file of records that is read.
 const INPUT_BYTES_MAX: usize = 512 << 20;

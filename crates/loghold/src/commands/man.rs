@@ -5,8 +5,8 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 
 use crate::args;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::print;
 use data_manager::suggestion::nearest;
 
 pub(crate) fn completions(shell: Shell) -> Outcome<Exit> {

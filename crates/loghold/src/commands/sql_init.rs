@@ -6,9 +6,9 @@
 use std::path::PathBuf;
 
 use crate::args::lease::{SqlEngine, SqlInitArguments};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print;
-use crate::settings::Settings;
+use crate::args::settings::Settings;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::print;
 
 const DUCKDB: &str = include_str!("sql_init/duckdb.sql");
 const POLARS: &str = include_str!("sql_init/polars.py");

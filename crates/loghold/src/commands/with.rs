@@ -4,32 +4,30 @@
 
 mod child;
 
-use std::future::pending;
-use std::process::ExitCode;
-use std::time::{Duration, UNIX_EPOCH};
-
-use data_manager::Hold;
-use host::Clock;
-use rustix::process::Signal;
-use serde::{Deserialize, Serialize};
-use tokio::process::Command;
-use tokio::time::{sleep, timeout};
-
 use crate::args::lease::{
     LeaseBreakArguments, LeaseCommand, LeaseNewArguments, LeaseRenewArguments, WithArguments,
 };
-use crate::commands::lease::{self, LeaseReport, Taken};
+use crate::args::settings::Settings;
 use crate::commands::with::child::{Child, ENDING};
-use crate::context::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::file_list::FileList;
-use crate::notes::{LastProblem, Notes};
-use crate::operation::{Operation, Rows, Work};
-use crate::runtime::{in_thread, runtime};
-use crate::selection::{FileReport, made_up_name, owner_text};
-use crate::settings::Settings;
-use crate::stop_signal::{Signals, exit_of};
+use crate::operations::context::Context;
+use crate::operations::file_list::FileList;
+use crate::operations::lease::{LeaseReport, Taken};
+use crate::operations::operation::Operation;
+use crate::operations::selection::{FileReport, made_up_name, owner_text};
+use crate::operations::taking::Taking;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{in_thread, runtime};
+use crate::process::stop_signal::{Signals, exit_of};
+use crate::terminal::notes::{LastProblem, Notes};
+use data_manager::Hold;
+use host::Clock;
 use quantity::show_duration;
+use rustix::process::Signal;
+use std::future::pending;
+use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
 
 /// How long to wait for the data directory at the end, to release the lease. After that, the lease is left to
 /// expire.
@@ -43,24 +41,6 @@ const RENEWALS_PER_LIFETIME: u32 = 3;
 
 /// The shortest lifetime. A renewal may have to wait for the data directory.
 const LIFETIME_MIN: Duration = Duration::from_secs(3);
-
-/// Takes a lease on the files that a command reads.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Taking {
-    #[serde(flatten)]
-    lease: LeaseNewArguments,
-    tables: Vec<String>,
-}
-
-impl Operation for Taking {
-    const NAME: &'static str = "take";
-    type Row = ();
-    type Report = Taken;
-
-    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Taken> {
-        lease::take(hold, &self.lease, &self.tables)
-    }
-}
 
 pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> Outcome<ExitCode> {
     if arguments.lease < LIFETIME_MIN {

@@ -11,9 +11,9 @@ use toml::{Table, Value};
 
 use crate::args::GlobalArguments;
 use crate::args::dir::misread;
+use crate::config::fields::fields_of;
 use crate::config::text::{Several, Text};
-use crate::fields::fields_of;
-use crate::mirror::parse_mirror;
+use crate::text::mirror::parse_mirror;
 
 /// The keys at the top of the file.
 #[derive(Debug, Default, Deserialize)]

@@ -1,6 +1,7 @@
 //! `loghold.toml`: the settings of `serve`. Each key has the name of an option. The command line and the
 //! environment take precedence over the file.
 
+mod fields;
 mod file;
 mod show;
 mod text;
@@ -19,14 +20,14 @@ use crate::args::serve::{
     ConfigCommand, ServeArguments, parse_address, parse_advertised, parse_bucket, parse_endpoint, parse_kafka,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
-use crate::block_range::parse_block_range_from;
 use crate::config::file::{
     ApplyTable, File, Global, Over, SealTable, parse_dir, path, read_table, shown_job,
 };
 pub(crate) use crate::config::show::show;
 use crate::config::text::Text;
-use crate::exit::{Failure, Outcome};
-use crate::input::read_text;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::input::read_text;
+use crate::text::block_range::parse_block_range_from;
 
 /// A longer file is not a settings file.
 const BYTES_MAX: usize = 1 << 20;
@@ -92,7 +93,7 @@ fn is_given(serve: &ArgMatches, name: &str) -> bool {
     // The id of an option is its name, with other separators.
     let source = serve.value_source(&name.replace('-', "_"));
     let has_dirs =
-        || std::env::var_os(crate::settings::DATA_DIR_VARIABLE).is_some_and(|dirs| !dirs.is_empty());
+        || std::env::var_os(crate::args::settings::DATA_DIR_VARIABLE).is_some_and(|dirs| !dirs.is_empty());
     matches!(source, Some(ValueSource::CommandLine | ValueSource::EnvVariable))
         || (name == "data-dir" && has_dirs())
 }

@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::args;
 use crate::args::serve::ConfigCommand;
+use crate::args::settings::{DATA_DIR_VARIABLE, Settings};
 use crate::config::file::typed;
 use crate::config::{Config, completed, is_given, options_of_serve};
-use crate::exit::{Exit, Outcome};
-use crate::output::print_rows;
-use crate::settings::{DATA_DIR_VARIABLE, Settings};
+use crate::process::exit::{Exit, Outcome};
+use crate::terminal::output::print_rows;
 
 const HEADINGS: [&str; 3] = ["SETTING", "VALUE", "FROM"];
 

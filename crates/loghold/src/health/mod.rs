@@ -14,7 +14,7 @@ use host::{Clock, locked};
 
 use crate::health::outlook::KnownFleet;
 use crate::health::trouble::{Trouble, troubles};
-use crate::table_report::{PlannedTable, StreamsReport};
+use crate::reports::table::{PlannedTable, StreamsReport};
 
 /// The parts of `serve` besides its hold.
 pub(crate) trait Parts: fmt::Debug + Send + Sync {

@@ -16,8 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::notes::Notes;
 use crate::relay::error::Error;
+use crate::terminal::notes::Notes;
 
 /// Earlier servers can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];

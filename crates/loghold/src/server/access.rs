@@ -12,12 +12,12 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
 use crate::args::serve::{KafkaAddress, ServeArguments};
-use crate::commands::log::served::address_of;
-use crate::exit::{Failure, Outcome};
-use crate::input::{read_text, shown};
-use crate::notes::Notes;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::input::{read_text, shown};
+use crate::reports::served_log::address_of;
 use crate::server::certificate;
 use crate::server::token::Tokens;
+use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;
 

@@ -8,12 +8,12 @@ use streams::path_in;
 use url::Url;
 
 use crate::args::serve::{BucketArgument, ServeArguments};
+use crate::args::settings::Settings;
 use crate::args::{self, Arguments, Command};
-use crate::commands::sealing::{log_of_environment, read_plan};
 use crate::config::{self, Config};
-use crate::exit::{Failure, Outcome};
+use crate::plans::file::{log_of_environment, read_plan};
+use crate::process::exit::{Failure, Outcome};
 use crate::server::named::Location;
-use crate::settings::Settings;
 
 /// All settings of the daemon at one moment.
 #[derive(Debug)]

@@ -12,9 +12,10 @@ use tokio::sync::watch;
 
 use crate::health::trouble::Trouble;
 use crate::health::{Health, Parts};
-use crate::notes::Notes;
-use crate::operation::Work;
-use crate::secrets::without_secrets;
+use crate::operations::operation::Work;
+use crate::process::secrets::without_secrets;
+use crate::process::stop_signal::Until;
+use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use crate::server::access::Credentials;
 use crate::server::budget::Budget;
 use crate::server::certificate;
@@ -23,8 +24,7 @@ use crate::server::jobs::JobState;
 use crate::server::plans::Logs;
 use crate::server::s3::Engines;
 use crate::server::worker::Worker;
-use crate::stop_signal::Until;
-use crate::table_report::{PlannedTable, StreamRow, StreamsReport};
+use crate::terminal::notes::Notes;
 
 /// How often followers and failed datasets are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

@@ -17,19 +17,19 @@ use tokio::time::timeout;
 use crate::args::GlobalArguments;
 use crate::args::apply::ApplyArguments;
 use crate::args::fleet::JoinArguments;
-use crate::commands::{apply, fleet};
-use crate::exit::{Exit, Failure, Outcome};
+use crate::args::settings::Settings;
 use crate::health::Health;
 use crate::health::trouble::Trouble;
-use crate::notes::Notes;
-use crate::operation::Work;
-use crate::output::Stream;
-use crate::runtime::start_thread;
-use crate::secrets::without_secrets;
+use crate::operations::operation::Work;
+use crate::operations::{apply, join};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::start_thread;
+use crate::process::secrets::without_secrets;
+use crate::process::stop_signal::Until;
 use crate::server::chosen::Chosen;
 use crate::server::worker::Worker;
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::Stream;
 
 /// The pause before a failed command is started again. It doubles with each further failure, until the command
 /// has run for longer than the longest pause.
@@ -220,7 +220,7 @@ impl JobState {
                 Work { lag: self.lag.clone(), ..worker.work(settings, health, notes.clone(), until.clone()) };
             let ended = match &self.duty {
                 Duty::Follow(arguments) => apply::apply(arguments, &work, &mut out),
-                Duty::Join(arguments) => fleet::join::join(arguments, &work, &mut out),
+                Duty::Join(arguments) => join::join(arguments, &work, &mut out),
             };
             let pause = pause_after(clock.monotonic().saturating_sub(began), last_pause);
             worker.settle();

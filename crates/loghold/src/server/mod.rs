@@ -33,15 +33,15 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::args::serve::ServeArguments;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::{print_object, say_json};
-use crate::runtime::{server_runtime, start_thread};
-use crate::secrets::without_secrets;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{server_runtime, start_thread};
+use crate::process::secrets::without_secrets;
+use crate::process::stop_signal::{Signals, StopSignal, end_of};
 use crate::server::chosen::Chosen;
 use crate::server::daemon::Daemon;
 use crate::server::supervisor::Supervisor;
-use crate::stop_signal::{Signals, StopSignal, end_of};
+use crate::terminal::notes::Notes;
+use crate::terminal::output::{print_object, say_json};
 
 /// How long the hold and the logs may take to close. Answers that have begun get 8 s before that, and the whole
 /// stop takes 10 s at most. What is not closed by then is left as a kill would leave it, which loses nothing.

@@ -12,10 +12,10 @@ use url::Url;
 use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
 use crate::args::serve::{BucketArgument, KafkaAddress, ServeArguments};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
+use crate::args::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
+use crate::process::exit::{Exit, Failure, Outcome};
 use crate::server::chosen::Chosen;
-use crate::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
+use crate::terminal::notes::Notes;
 
 /// The name under which engines read the store of the streams.
 pub(super) const BUCKET: &str = "loghold";

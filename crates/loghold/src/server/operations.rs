@@ -24,17 +24,18 @@ use crate::args::fleet::JoinArguments;
 use crate::args::lease::LeaseCommand;
 use crate::args::{FilesArguments, FindArguments, ListArguments, RemoveArguments, VerifyArguments};
 use crate::args::{WaitArguments, WhyArguments};
-use crate::commands::chunk::get::Getting;
-use crate::commands::debug::Gathering;
-use crate::commands::fleet::follow::Assigning;
-use crate::commands::status::seen::Looking;
-use crate::commands::with::Taking;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::operation::Operation;
-use crate::owner::{Answer, Asked, SOCKET, Said, listen, of_other_version, store_variables};
+use crate::operations::assigning::Assigning;
+use crate::operations::bundle::Gathering;
+use crate::operations::get::Getting;
+use crate::operations::looking::Looking;
+use crate::operations::operation::Operation;
+use crate::operations::owner::{SOCKET, listen, of_other_version, store_variables};
+use crate::operations::taking::Taking;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop_signal::{Until, end_of};
 use crate::server::daemon::Daemon;
-use crate::stop_signal::{Until, end_of};
+use crate::terminal::asker::{Answer, Asked, Said};
+use crate::terminal::notes::Notes;
 
 /// How many operations may run at the same time. Others wait for their turn.
 const ASKERS_MAX: usize = 64;

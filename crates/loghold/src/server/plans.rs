@@ -15,19 +15,17 @@ use streams::{
 };
 use url::Url;
 
-use crate::commands::sealing::seal::{
-    OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed,
-};
-use crate::commands::sealing::upkeep::upkeep_failed;
-use crate::commands::sealing::{read_plan, read_plan_with_upkeep};
+use crate::args::settings::Settings;
 use crate::config::{Job, Sealer};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output;
-use crate::runtime::start_thread;
-use crate::secrets::without_secrets;
+use crate::plans::file::{read_plan, read_plan_with_upkeep};
+use crate::plans::messages::upkeep_failed;
+use crate::plans::messages::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::start_thread;
+use crate::process::secrets::without_secrets;
 use crate::server::chosen::Chosen;
-use crate::settings::Settings;
+use crate::terminal::notes::Notes;
+use crate::terminal::output;
 
 /// How long a reload waits for the stores of changed plans.
 const CHECK_MAX: Duration = Duration::from_secs(20);

@@ -12,8 +12,7 @@ use streams::{Catalog, NamedStreams, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::exit::Outcome;
-use crate::notes::Notes;
+use crate::process::exit::Outcome;
 use crate::server::access::{Credentials, Sockets, listen_to_shells};
 use crate::server::chosen::Chosen;
 use crate::server::daemon::{Daemon, Now};
@@ -24,6 +23,7 @@ use crate::server::operations::Operations;
 use crate::server::plans::Logs;
 use crate::server::s3::Front;
 use crate::server::worker::Worker;
+use crate::terminal::notes::Notes;
 
 /// A directory in the first data directory, for the names of datasets. The files of snapshots are below it.
 const TABLES_DIR: &str = ".tables";

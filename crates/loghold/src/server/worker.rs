@@ -10,19 +10,19 @@ use fleet::Board;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::context::open_or_make;
-use crate::exit::{Failure, Outcome};
+use crate::args::settings::Settings;
 use crate::health::Health;
 use crate::health::trouble::Trouble;
-use crate::notes::Notes;
-use crate::operation::Work;
+use crate::operations::context::open_or_make;
+use crate::operations::operation::Work;
+use crate::operations::wishes::Wishes;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::stop_signal::Until;
 use crate::server::chosen::Chosen;
 use crate::server::peers::held::HeldFiles;
 use crate::server::peers::neighbours::Neighbours;
 use crate::server::peers::workers::WorkerSource;
-use crate::settings::Settings;
-use crate::stop_signal::Until;
-use crate::wishes::Wishes;
+use crate::terminal::notes::Notes;
 
 /// An open hold. It is replaced when a disk comes or goes, or when it has to download in another way.
 #[derive(Debug)]

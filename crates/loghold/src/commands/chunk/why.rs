@@ -1,74 +1,20 @@
 //! `loghold chunk why`: shows everything that is known of a block or a chunk.
 
-use std::time::Duration;
-
-use data_manager::Hold;
-use data_manager::status::ChunkStatus;
-
-use crate::absent::{block_is_absent, chunks_with};
 use crate::args::WhyArguments;
-use crate::block_range::show_block_range;
-use crate::chunk_report::ChunkReport;
-use crate::commands::chunk::all_statuses;
-use crate::context::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::id_prefix::IdPrefix;
-use crate::operation::{Operation, Rows, Work};
-use crate::output::{plain, print_lines};
-use data_manager::dataset::Dataset;
+use crate::operations::context::Context;
+use crate::operations::why::Subject;
+use crate::process::exit::{Exit, Outcome};
+use crate::reports::chunk::ChunkReport;
+use crate::terminal::output::{plain, print_lines};
+use crate::text::block_range::show_block_range;
 use quantity::{show_bytes, show_duration};
+use std::time::Duration;
 
 pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> Outcome<Exit> {
     // A wrong argument is reported before the hold is opened.
     Subject::parse(arguments)?;
     let reports = context.access(Context::look)?.ask(arguments)?;
     print_lines(context.settings.format, &reports, |report| paragraph(report).into_bytes())
-}
-
-impl Operation for WhyArguments {
-    const NAME: &'static str = "why";
-    type Row = ();
-    type Report = Vec<ChunkReport>;
-
-    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
-        let statuses = match Subject::parse(self)? {
-            Subject::Chunk(prefix) => vec![chunk_of(hold, &prefix)?],
-            Subject::Block(dataset, block) => {
-                let statuses = chunks_with(hold, &dataset, block);
-                if statuses.is_empty() {
-                    return Err(block_is_absent(hold, &dataset, block));
-                }
-                statuses
-            }
-        };
-        Ok(statuses.iter().map(ChunkReport::new).collect())
-    }
-}
-
-enum Subject {
-    Chunk(IdPrefix),
-    Block(Dataset, u64),
-}
-
-impl Subject {
-    fn parse(arguments: &WhyArguments) -> Outcome<Subject> {
-        match arguments.block {
-            Some(block) => {
-                Ok(Subject::Block(Dataset::parse(&arguments.subject).map_err(Failure::usage)?, block))
-            }
-            None => IdPrefix::parse(&arguments.subject).map(Subject::Chunk).map_err(|problem| {
-                Failure::usage(format!("{:?}: {problem}", arguments.subject))
-                    .hint("ask of a block with `loghold chunk why DATASET BLOCK`")
-            }),
-        }
-    }
-}
-
-pub(crate) fn chunk_of(hold: &Hold, prefix: &IdPrefix) -> Outcome<ChunkStatus> {
-    let statuses = all_statuses(hold);
-    let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;
-    let status = statuses.into_iter().find(|status| status.id == id);
-    status.ok_or_else(|| Failure::new(Exit::NotFound, "the chunk has just gone"))
 }
 
 fn paragraph(report: &ChunkReport) -> String {

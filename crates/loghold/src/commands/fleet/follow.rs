@@ -1,23 +1,20 @@
 //! `loghold fleet follow`: keeps the chunks that a published list names.
 
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::Duration;
-
-use data_manager::assignment::{Assignment, Dropping, Priority};
-use data_manager::descriptor::Descriptor;
+use crate::args::fleet::FollowArguments;
+use crate::args::settings::Settings;
+use crate::commands::chunk::import::import;
+use crate::operations::assigning::Assigning;
+use crate::operations::context::Context;
+use crate::operations::operation::Access;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop::Stop;
+use crate::terminal::notes::LastProblem;
+use crate::terminal::output::Stream;
 use host::Clock;
 use quantity::counted;
-use serde::{Deserialize, Serialize};
-
-use crate::args::fleet::FollowArguments;
-use crate::commands::chunk::import::import;
-use crate::context::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::LastProblem;
-use crate::operation::{Access, Operation, Rows, Work};
-use crate::output::Stream;
-use crate::settings::Settings;
-use crate::stop::Stop;
+use serde::Serialize;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
 
 /// How often the command checks which chunks have arrived.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -90,37 +87,5 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
             Ok(exit) => return Ok(exit),
             Err(RecvTimeoutError::Disconnected) => return Ok(Exit::Terminated),
         }
-    }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Assigning {
-    /// The hold keeps these chunks, and no others.
-    All { descriptors: Vec<Descriptor>, drain: Duration },
-    /// Nothing changes. Only the missing chunks are counted.
-    Missing,
-}
-
-impl Operation for Assigning {
-    const NAME: &'static str = "assign";
-    type Row = ();
-    /// How many chunks are wanted and not here.
-    type Report = usize;
-
-    fn removal(&self) -> Option<String> {
-        let Assigning::All { descriptors, .. } = self else { return None };
-        Some(format!("an assignment of {} and no others", counted(descriptors.len(), "chunk")))
-    }
-
-    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<usize> {
-        if let Assigning::All { descriptors, drain } = self {
-            let chunks = descriptors.iter().map(|descriptor| {
-                hold.note_dataset(descriptor.dataset.text());
-                (descriptor.chunk(), Priority(descriptor.priority))
-            });
-            let drop = Dropping::AfterApplied(*drain);
-            hold.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
-        }
-        Ok(hold.statuses_unready().iter().filter(|status| status.is_wanted).count())
     }
 }

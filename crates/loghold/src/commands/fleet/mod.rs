@@ -6,13 +6,11 @@ mod operators;
 mod planning;
 pub(crate) mod report;
 
-use ::fleet::Board;
-use chunk_store::Store;
-
 use crate::args::fleet::{FleetCommand, Meeting};
-use crate::exit::{Exit, Outcome};
-use crate::settings::Settings;
-use crate::store_dir::expect_store;
+use crate::args::settings::Settings;
+use crate::operations::join::store_of;
+use crate::process::exit::{Exit, Outcome};
+use ::fleet::Board;
 
 pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> {
     match command {
@@ -32,10 +30,4 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> 
 /// Returns the objects by which the workers of a fleet meet.
 fn board_of(meeting: &Meeting, settings: &Settings) -> Outcome<Board> {
     Ok(Board::of(&store_of(meeting, settings)?))
-}
-
-/// Opens the store of a fleet, which has to exist.
-fn store_of(meeting: &Meeting, settings: &Settings) -> Outcome<Store> {
-    expect_store(meeting.fleet.as_str())?;
-    Ok(settings.store(meeting.fleet.as_str())?)
 }

@@ -7,13 +7,13 @@ use fleet::{Board, Rule, Want};
 use serde::Serialize;
 
 use crate::args::fleet::{DrainArguments, Meeting, PauseArguments};
+use crate::args::settings::Settings;
 use crate::commands::fleet::board_of;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::print_rows;
-use crate::runtime::{run_until_stopped, runtime};
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{run_until_stopped, runtime};
+use crate::process::stop_signal::Until;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::print_rows;
 
 /// How often the command checks whether the worker may be switched off.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

@@ -7,13 +7,14 @@ use quantity::{counted, show_bytes};
 use serde::Serialize;
 
 use crate::args::fleet::{PlanArguments, PlanningArguments, RunArguments};
-use crate::commands::fleet::{board_of, store_of};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::{LastProblem, Notes};
-use crate::output::Stream;
-use crate::runtime::{in_thread, run_until_stopped, runtime};
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::args::settings::Settings;
+use crate::commands::fleet::board_of;
+use crate::operations::join::store_of;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{in_thread, run_until_stopped, runtime};
+use crate::process::stop_signal::Until;
+use crate::terminal::notes::{LastProblem, Notes};
+use crate::terminal::output::Stream;
 
 /// A plan in numbers. Its fields are an interface.
 #[derive(Debug, Serialize)]

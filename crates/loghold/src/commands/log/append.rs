@@ -16,11 +16,11 @@ use crate::commands::log::keeping::keep_small;
 use crate::commands::log::meter::Meter;
 use crate::commands::log::records_in::each_record;
 use crate::commands::log::{Context, append_served, options_of};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::Stream;
-use crate::runtime::start_thread;
-use crate::stop::Stop;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::start_thread;
+use crate::process::stop::Stop;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::Stream;
 
 /// How many appended records may wait for their ids to be printed. The log itself limits their bytes.
 const TICKETS_MAX: usize = 1 << 16;

@@ -15,9 +15,9 @@ use crate::commands::log::Context;
 use crate::commands::log::append::Printer;
 use crate::commands::log::records_in::each_record;
 use crate::commands::log::served::ServedLog;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::runtime::start_thread;
-use crate::stop::Stop;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::start_thread;
+use crate::process::stop::Stop;
 
 /// When this many bytes wait, no more input is read.
 const WAITING_BYTES_MAX: usize = 4 << 20;

@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use crate::commands::log::meter::{Meter, while_working};
 use crate::commands::log::{Context, check};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{or_none, print_object};
-use crate::path_report::PathReport;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::path::PathReport;
+use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
 
 /// What was copied.

@@ -5,8 +5,8 @@ use serde::Serialize;
 
 use crate::commands::log::Context;
 use crate::commands::log::meter::Meter;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_rows;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::print_rows;
 use quantity::{counted, show_bytes};
 
 /// A finding as it is printed.

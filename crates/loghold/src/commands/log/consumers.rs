@@ -3,9 +3,10 @@
 use rtrans::{ConsumerStatus, TransId};
 
 use crate::args::log::ConsumersCommand;
-use crate::commands::log::{Context, of_consumer};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{or_none, print_rows};
+use crate::commands::log::Context;
+use crate::operations::apply::of_consumer;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::{or_none, print_rows};
 use data_manager::suggestion::nearest;
 
 pub(crate) fn run(context: &Context, command: Option<ConsumersCommand>) -> Outcome<Exit> {

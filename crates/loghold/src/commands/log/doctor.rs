@@ -9,9 +9,9 @@ use rtrans::doctor::{Sample, measure};
 use serde::Serialize;
 
 use crate::commands::log::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_object;
-use crate::path_report::PathReport;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::path::PathReport;
+use crate::terminal::output::print_object;
 
 /// What was measured, in microseconds.
 #[derive(Debug, Serialize)]

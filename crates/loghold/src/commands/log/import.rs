@@ -10,10 +10,10 @@ use serde::Serialize;
 use crate::args::log::ImportLogArguments;
 use crate::commands::log::meter::{Meter, while_working};
 use crate::commands::log::{Context, options_of};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::read_if_there;
-use crate::output::{or_none, print_object};
-use crate::stop::Stop;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_if_there;
+use crate::process::stop::Stop;
+use crate::terminal::output::{or_none, print_object};
 use quantity::counted;
 
 /// The file in the directory of the log that is written, which has the mark of an unfinished import.

@@ -5,9 +5,9 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use rtrans::{Error, Log};
 use streams::Keep;
 
-use crate::exit::Outcome;
-use crate::notes::{LastProblem, Notes};
-use crate::runtime::start_thread;
+use crate::process::exit::Outcome;
+use crate::process::runtime::start_thread;
+use crate::terminal::notes::{LastProblem, Notes};
 
 /// Applies the rules at intervals, until the returned sender is dropped.
 pub(super) fn keep_small(log: &Log, keep: Vec<Keep>, notes: Notes) -> Outcome<SyncSender<()>> {

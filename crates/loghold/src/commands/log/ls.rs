@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use crate::args::log::ParametersArguments;
 use crate::commands::log::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{or_none, print_object};
-use crate::path_report::PathReport;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::path::PathReport;
+use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
 
 /// The output of the command.

@@ -9,9 +9,9 @@ use std::time::Duration;
 use host::Clock;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::exit::{Failure, Outcome};
-use crate::notes::Notes;
-use crate::runtime::start_thread;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::runtime::start_thread;
+use crate::terminal::notes::Notes;
 use quantity::{show_bytes, show_duration};
 
 /// Work that ends sooner shows no progress.
@@ -122,7 +122,10 @@ pub(crate) fn while_working<T: Send + 'static>(
             Ok(done) => return Ok(done),
             Err(RecvTimeoutError::Timeout) => meter.show(progress(), None, String::new),
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(Failure::new(crate::exit::Exit::Error, "the work ended without an outcome"));
+                return Err(Failure::new(
+                    crate::process::exit::Exit::Error,
+                    "the work ended without an outcome",
+                ));
             }
         }
     }

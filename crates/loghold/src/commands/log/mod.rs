@@ -21,20 +21,16 @@ mod tail;
 pub(crate) mod trim;
 pub(crate) mod truncate;
 
-use std::path::{Path, PathBuf};
-
-use host::Disk;
-use rtrans::{Create, Error, Log, Options, Reader, Scheduling};
-
 use crate::args::OutputFormat;
 use crate::args::log::{LogArguments, LogCommand, ParametersArguments};
+use crate::args::settings::Settings;
 use crate::commands::log::served::ServedLog;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::settings::Settings;
-
-/// The largest record that can be appended and read. The library does not allow more.
-pub(crate) const RECORD_BYTES_MAX: u32 = 1 << 30;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::served_log::RECORD_BYTES_MAX;
+use crate::terminal::notes::Notes;
+use host::Disk;
+use rtrans::{Create, Error, Log, Options, Reader, Scheduling};
+use std::path::{Path, PathBuf};
 
 /// What all commands of the log need.
 #[derive(Debug)]
@@ -129,20 +125,6 @@ fn of_what_is_there(error: Error) -> Failure {
                 .hint("`loghold log repair` can often find out what they were")
         }
         other => other.into(),
-    }
-}
-
-/// Returns why a consumer could not be used, or its position could not be saved.
-pub(crate) fn of_consumer(name: &str, error: Error) -> Failure {
-    match error {
-        Error::Locked { pid, .. } => {
-            let who = pid.map_or_else(|| "another process".to_string(), |pid| format!("process {pid}"));
-            Failure::new(Exit::Locked, format!("{who} uses the consumer {name}, and only one process can"))
-                .hint("end the other process, or be a consumer of another name")
-        }
-        Error::Poisoned(_) => Failure::new(Exit::Error, error.to_string())
-            .hint("nothing is lost: the consumer continues after its last saved position, and may see records twice"),
-        error => error.into(),
     }
 }
 

@@ -10,11 +10,11 @@ use rtrans::{Error, Reader, Record, TransId, TypeNo};
 use crate::args::log::ReadArguments;
 use crate::commands::log::Context;
 use crate::commands::log::records_out::{print_record, records_out};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::Stream;
-use crate::record_range::RecordRange;
-use crate::timestamp::{Moment, show_time};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::notes::Notes;
+use crate::terminal::output::Stream;
+use crate::text::record_range::RecordRange;
+use crate::text::timestamp::{Moment, show_time};
 use quantity::counted;
 
 pub(crate) fn run(context: &Context, arguments: &ReadArguments) -> Outcome<Exit> {

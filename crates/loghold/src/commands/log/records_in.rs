@@ -5,10 +5,10 @@
 use std::io::{self, BufRead, ErrorKind, Read};
 
 use crate::args::log::AppendArguments;
-use crate::commands::log::RECORD_BYTES_MAX;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::read_input;
-use crate::notes::Notes;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_input;
+use crate::reports::served_log::RECORD_BYTES_MAX;
+use crate::terminal::notes::Notes;
 
 /// Reads what `log append` is given: files, or lines or frames of stdin. Calls `take` with each record as soon
 /// as it is read, until the input ends or `take` returns that it wants no more. `take` is also told whether the

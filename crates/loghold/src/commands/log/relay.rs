@@ -6,13 +6,15 @@ use chunk_store::{Role, open_consumer};
 use rtrans::{Create, Log, Options, TransId};
 
 use crate::args::relay::{RELAY, RelayArguments, StreamArguments};
-use crate::commands::log::{Context, RECORD_BYTES_MAX, of_consumer};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
+use crate::args::settings::Settings;
+use crate::commands::log::Context;
+use crate::operations::apply::of_consumer;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{run_until_stopped, runtime_with_threads};
+use crate::process::stop_signal::Until;
 use crate::relay::{Cluster, Error, Relay, Replica};
-use crate::runtime::{run_until_stopped, runtime_with_threads};
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::reports::served_log::RECORD_BYTES_MAX;
+use crate::terminal::notes::Notes;
 
 pub(super) fn run(context: &Context, arguments: &RelayArguments, settings: &Settings) -> Outcome<Exit> {
     let RelayArguments { stream, replicas, consumer } = arguments;

@@ -5,8 +5,8 @@ use serde::Serialize;
 
 use crate::args::log::RepairArguments;
 use crate::commands::log::{Context, check};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_rows;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::print_rows;
 
 /// A step of the repair, or damage that no step can repair.
 #[derive(Debug, Serialize)]

@@ -1,46 +1,30 @@
 //! `ServedLog`: the connection to a `loghold serve` that writes a log. Commands that change the log send it
 //! the requests of `/v1/log` through a socket.
 
-use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::net::{SocketAddr, UnixStream as Socket};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
+use crate::args::log::{TrimArguments, TruncateArguments};
+use crate::operations::owner::send;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::runtime;
+use crate::reports::protocol::{Appended, FRAMES, Refusal, Trimmed};
+use crate::reports::served_log::{LOG, address_of, directory};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Request, StatusCode};
 use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream as Socket;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::runtime::Runtime;
 use url::form_urlencoded::Serializer;
 
-use crate::args::log::{TrimArguments, TruncateArguments};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::owner::send;
-use crate::protocol::{Appended, FRAMES, Refusal, Trimmed};
-use crate::runtime::runtime;
-
 /// How long a command waits until a daemon that has ended is back.
 const BACK_WITHIN: Duration = Duration::from_secs(10);
+
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The header that identifies the log's directory, because another log may have taken its place.
-pub(crate) const LOG: &str = "x-loghold-log";
-
-/// Returns an identifier of a directory, which does not change when the directory is moved.
-pub(crate) fn directory(dir: &Path) -> io::Result<String> {
-    let stat = dir.metadata()?;
-    Ok(format!("{:x}-{:x}", stat.dev(), stat.ino()))
-}
-
-/// Returns the address where the daemon that offers a log listens. The socket has an abstract name, because a
-/// socket file would be copied together with the log.
-pub(crate) fn address_of(dir: &Path) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("loghold-log-{}", directory(dir)?))
-}
 
 fn connect(dir: &Path) -> io::Result<Socket> {
     let socket = Socket::connect_addr(&address_of(dir)?)?;

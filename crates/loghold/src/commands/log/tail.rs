@@ -13,12 +13,13 @@ use rtrans::{Consumer, Error, Follow, Reader, Record, TransId, TypeNo};
 
 use crate::args::OutputFormat;
 use crate::args::log::{PrintArguments, TailArguments};
+use crate::commands::log::Context;
 use crate::commands::log::read::{Trouble, last_of_types};
 use crate::commands::log::records_out::{print_record, records_out};
-use crate::commands::log::{Context, of_consumer};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::Stream;
-use crate::stop::Stop;
+use crate::operations::apply::of_consumer;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop::Stop;
+use crate::terminal::output::Stream;
 
 /// The most records that a consumer commits at once.
 const BATCH_RECORDS_MAX: usize = 1000;

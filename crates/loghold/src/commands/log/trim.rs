@@ -5,9 +5,9 @@ use streams::trim;
 
 use crate::args::log::TrimArguments;
 use crate::commands::log::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{or_none, print_object};
-use crate::protocol::Trimmed;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::protocol::Trimmed;
+use crate::terminal::output::{or_none, print_object};
 
 pub(crate) fn run(context: &Context, arguments: &TrimArguments) -> Outcome<Exit> {
     if arguments.before == Some(0) {

@@ -6,7 +6,7 @@ use streams::{Truncate, truncate};
 use crate::args::log::TruncateArguments;
 use crate::commands::log::Context;
 use crate::commands::log::trim::print;
-use crate::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{Exit, Failure, Outcome};
 
 pub(crate) fn run(context: &Context, arguments: TruncateArguments) -> Outcome<Exit> {
     let options = Options { create: Create::Never, ..Options::default() };

@@ -6,7 +6,7 @@ use rtrans::{Error, Reader, Record};
 use sealer::Proposal;
 use url::Url;
 
-use crate::exit::{Failure, Outcome};
+use crate::process::exit::{Failure, Outcome};
 
 /// A proposal looks at no more records.
 const RECORDS_MAX: usize = 4;

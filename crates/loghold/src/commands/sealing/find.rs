@@ -7,13 +7,14 @@ use rtrans::{Reader, TransId};
 use sealer::{Line, ManifestChain, Plan, Reading, Store};
 use serde::Serialize;
 
-use super::{log_behind, named, read_plan, store_to_read};
 use crate::args::sealing::FindArguments;
-use crate::block_range::parse_block;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::print_rows;
-use crate::settings::Settings;
-use crate::store_dir::expect_store;
+use crate::args::settings::Settings;
+use crate::commands::sealing::{log_behind, named, store_to_read};
+use crate::plans::file::read_plan;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::store_dir::expect_store;
+use crate::terminal::output::print_rows;
+use crate::text::block_range::parse_block;
 
 const HEADINGS: [&str; 4] = ["BLOCK", "PLACE", "RECORDS", "PATH"];
 

@@ -4,11 +4,11 @@ use host::Clock;
 use sealer::{Error, Loss, accept_clock, accept_loss};
 use serde::Serialize;
 
-use crate::exit::{Exit, Failure, Outcome};
-use crate::loss_report::LossReport;
-use crate::output::print_object;
-use crate::settings::Settings;
-use crate::store_dir::expect_store;
+use crate::args::settings::Settings;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::store_dir::expect_store;
+use crate::reports::loss::LossReport;
+use crate::terminal::output::print_object;
 
 /// Its fields are an interface.
 #[derive(Debug, Serialize)]

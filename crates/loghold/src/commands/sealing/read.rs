@@ -9,18 +9,18 @@ use sealer::{Covered, Line, Reading, Store};
 use serde_json::{Value, json};
 use service::HeldCopies;
 
-use super::{log_behind, named, read_plan, store_to_read};
 use crate::args::OutputFormat;
 use crate::args::sealing::ReadLineArguments;
-use crate::block_range::{parse_block_range_from, show_block_ranges};
-use crate::commands::log::records_out;
-use crate::context::expect_data_dirs;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::Stream;
-use crate::settings::Settings;
-use crate::stop::Stop;
-use crate::store_dir::expect_store;
+use crate::args::settings::Settings;
+use crate::commands::sealing::{log_behind, named, store_to_read};
+use crate::operations::context::expect_data_dirs;
+use crate::plans::file::read_plan;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop::Stop;
+use crate::process::store_dir::expect_store;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::Stream;
+use crate::text::block_range::{parse_block_range_from, show_block_ranges};
 
 /// How long a wait may last before the command checks whether it has to stop. A new record ends the wait at
 /// once.
@@ -125,7 +125,7 @@ fn print(out: &mut Stream, line: &Line) -> Outcome<()> {
 fn report(line: &Line) -> Value {
     match line {
         Line::Record { block, record } => {
-            let mut report = json!(records_out::report(record));
+            let mut report = json!(crate::reports::record::report(record));
             if let Some(fields) = report.as_object_mut() {
                 fields.remove("bytes");
                 fields.insert("block".to_owned(), json!(block));

@@ -2,22 +2,22 @@
 //!
 //! It may be killed at any moment.
 
-use std::path::Path;
-
+use super::example::example;
+use crate::args::sealing::SealArguments;
+use crate::args::settings::Settings;
+use crate::commands::sealing::{upkeep, why};
+use crate::plans::file::read_plan_with_upkeep;
+use crate::plans::messages::unconfirmed;
+use crate::plans::messages::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop::Stop;
+use crate::terminal::notes::{LastProblem, Notes};
+use crate::terminal::output::{Stream, print};
 use chunk_store::{Role, register};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
-use sealer::{Error, Keeper, Manifest, Misfits, Plan, Retain, Sealer, Source, Step, Untaken, Upkeep};
-
-use super::example::example;
-use super::{CHUNK_HEADINGS, ChunkReport, read_plan_with_upkeep, unconfirmed, upkeep, why};
-use crate::args::sealing::SealArguments;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::{LastProblem, Notes};
-use crate::output::{Stream, print};
-use crate::settings::Settings;
-use crate::stop::Stop;
-use quantity::counted;
+use sealer::{Error, Keeper, Plan, Sealer, Source, Step, Upkeep};
+use std::path::Path;
 
 pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exit> {
     if arguments.example {
@@ -63,47 +63,6 @@ fn plan_and_log(arguments: &SealArguments) -> Outcome<((Plan, Option<Upkeep>), &
         return Err(Failure::usage("--log and --plan are needed"));
     };
     Ok((read_plan_with_upkeep(plan)?, log))
-}
-
-/// Warns of a plan that loses values.
-pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
-    if plan.retain == Retain::Unsealed && !plan.keeps_records() {
-        notes.say(
-            "retain = \"unsealed\" removes sealed records from the log, and no table keeps what the columns do not name: add one with \
-             columns = \"raw\" to keep it",
-        );
-    }
-}
-
-/// Reports records that do not fit the plan.
-pub(crate) fn say_misfits(notes: &Notes, misfits: Option<&Misfits>, what: &str) {
-    if let Some(Misfits { records, first, reason, .. }) = misfits {
-        let records = counted(*records, "record");
-        notes.say(&format!("{records} {what}; the first is record {first}: {reason}"));
-    }
-}
-
-/// Reports the values of a new chunk's records that it does not have.
-pub(crate) fn say_untaken(notes: &Notes, untaken: &Untaken) {
-    notes.say(&format!(
-        "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
-    ));
-}
-
-const REJECTED: &str = "fitted no table and went to _rejected.parquet";
-pub(crate) const UNPLACED: &str = "cannot be placed";
-pub(crate) const OVERTAKEN: &str = "another sealer was first; continuing after it";
-
-/// Reports a new chunk, and the records that it has rejected.
-pub(crate) fn tell_sealed(
-    chunk: &Manifest,
-    rejected: Option<&Misfits>,
-    out: &mut Stream,
-    notes: &Notes,
-) -> Outcome<()> {
-    out.print_row(&CHUNK_HEADINGS, &ChunkReport::new(chunk), ChunkReport::cells)?;
-    say_misfits(notes, rejected, REJECTED);
-    Ok(())
 }
 
 /// Reports what a sealer has done.

@@ -10,14 +10,16 @@ use sealer::{
 };
 use serde::Serialize;
 
-use super::{CHUNK_HEADINGS, ChunkReport, loss, read_plan, store_to_read};
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
+use crate::args::settings::Settings;
 use crate::commands::log::meter::Meter;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::{print_object, print_rows};
-use crate::settings::Settings;
-use crate::store_dir::expect_store;
+use crate::commands::sealing::{loss, store_to_read};
+use crate::plans::file::read_plan;
+use crate::plans::messages::{CHUNK_HEADINGS, ChunkReport};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::store_dir::expect_store;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::{print_object, print_rows};
 
 /// The result of a check. Its fields are an interface.
 #[derive(Debug, Serialize)]

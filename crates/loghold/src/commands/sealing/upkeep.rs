@@ -1,23 +1,19 @@
 //! Runs the keeper of `loghold seal`, if its plan has `[upkeep]`.
 
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Duration;
-
+use crate::plans::messages::upkeep_failed;
+use crate::process::exit::Outcome;
+use crate::process::runtime::start_thread;
+use crate::terminal::notes::{LastProblem, Notes};
 use quantity::show_duration;
 use sealer::{Error, Keeper};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
 use streams::unless_crashed;
-
-use crate::exit::Outcome;
-use crate::notes::{LastProblem, Notes};
-use crate::runtime::start_thread;
 
 /// The pause after a failed step, and the longest one between two steps.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_mins(1);
-const PAUSE_MAX: Duration = Duration::from_hours(1);
 
-pub(crate) fn upkeep_failed(error: &Error) -> String {
-    format!("merging or removing files has failed, and is tried again: {error}")
-}
+const PAUSE_MAX: Duration = Duration::from_hours(1);
 
 /// Does all that is due now. Files whose grace is not over stay for a later run.
 pub(super) fn catch_up(mut keeper: Keeper, notes: &Notes) -> Result<(), Error> {

@@ -2,39 +2,14 @@
 //!
 //! It may run at the same time as a sealer.
 
+use crate::args::settings::Settings;
+use crate::commands::sealing::store_to_read;
+use crate::plans::why::{WhyReport, report_on};
+use crate::process::exit::{Exit, Outcome};
+use crate::terminal::output::print_rows;
+use rtrans::Reader;
+use sealer::Plan;
 use std::path::Path;
-
-use host::Clock;
-use rtrans::{Reader, TransId};
-use schemars::JsonSchema;
-use sealer::{Finality, Misfits, Plan, SealState, Store, Trial, Why};
-use serde::Serialize;
-
-use super::{store_to_read, unconfirmed};
-use crate::exit::{Exit, Outcome};
-use crate::output::{or_none, print_rows};
-use crate::settings::Settings;
-
-/// The progress of a sealer. Its fields are stable.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct WhyReport {
-    /// `ready`, `waiting` or `halted`.
-    state: &'static str,
-    /// The last sealed block.
-    sealed_block: Option<u64>,
-    /// The last sealed record.
-    sealed_transid: Option<u64>,
-    /// The last record of the log.
-    last_transid: Option<u64>,
-    unsealed_records: u64,
-    final_records: u64,
-    final_bytes: u64,
-    /// The number of waiting records that were tried.
-    tried_records: u64,
-    /// How many of the tried records would be rejected.
-    tried_rejected: u64,
-    reason: String,
-}
 
 const HEADINGS: [&str; 6] = ["STATE", "SEALED TO BLOCK", "RECORD", "UNSEALED", "FINAL", "REASON"];
 
@@ -42,82 +17,4 @@ pub(super) fn run(plan: &Plan, log: &Path, settings: &Settings) -> Outcome<Exit>
     let log = Reader::open(log).map_err(sealer::Error::from)?;
     let report = report_on(plan, &log, &store_to_read(&plan.store, settings)?)?;
     print_rows(settings.format, &HEADINGS, &[report], WhyReport::cells)
-}
-
-/// Reports how far a sealer with this plan is.
-pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<WhyReport> {
-    let why = sealer::why(plan, log, store, &Clock::system())?;
-    let (state, reason) = match &why.state {
-        SealState::Ready { last } => ("ready", format!("the next chunk ends with record {last}")),
-        SealState::Waiting => ("waiting", waiting(plan, &why)),
-        SealState::Halted(halt) => ("halted", halt.to_string()),
-    };
-    let by_relay = unconfirmed(log)?.filter(|_| why.state == SealState::Waiting);
-    let mut reasons = vec![by_relay.unwrap_or(reason)];
-    if why.state == SealState::Waiting
-        && let Some(misfits) = sealer::unplaced(plan, log, why.sealed.as_ref())?
-    {
-        let Misfits { records, first, reason, .. } = misfits;
-        reasons.push(format!("{records} records cannot be placed, the first is {first}: {reason}"));
-    }
-    let (trial, untaken) = match why.state {
-        SealState::Halted(_) => (None, None),
-        _ => sealer::trial_with_untaken(plan, log, store, &why)?.unzip(),
-    };
-    let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
-    let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());
-    let tried_rejected = misfits.map_or(0, |misfits| misfits.records);
-    if let Some(misfits) = misfits {
-        let kinds = misfits.kinds.iter().map(|kind| format!("record {}: {}", kind.first, kind.reason));
-        let kinds = kinds.collect::<Vec<_>>().join("; ");
-        reasons.push(format!("{tried_rejected} of {tried_records} records would be rejected: {kinds}"));
-    } else {
-        reasons.extend(trial.as_ref().and_then(Trial::doubt));
-    }
-    reasons.extend(untaken.filter(|untaken| !untaken.is_empty()).map(|untaken| untaken.to_string()));
-    Ok(WhyReport {
-        state,
-        sealed_block: why.sealed.as_ref().map(|chunk| chunk.last_block),
-        sealed_transid: why.sealed.as_ref().map(|chunk| chunk.last_transid),
-        last_transid: why.last.map(TransId::get),
-        unsealed_records: why.unsealed,
-        final_records: why.pending.records,
-        final_bytes: why.pending.bytes,
-        tried_records,
-        tried_rejected,
-        reason: reasons.join("; "),
-    })
-}
-
-impl WhyReport {
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.state.to_string(),
-            or_none(self.sealed_block),
-            or_none(self.sealed_transid),
-            self.unsealed_records.to_string(),
-            self.final_records.to_string(),
-            self.reason.clone(),
-        ]
-    }
-}
-
-fn waiting(plan: &Plan, why: &Why) -> String {
-    if why.unsealed == 0 {
-        return "all records of the log are sealed".to_string();
-    }
-    match plan.finality {
-        Finality::Mark => "what is final is known to the process that writes the log".to_string(),
-        Finality::Lag(lag) if why.pending.records == 0 => {
-            format!(
-                "no block is whole and final: {lag} more have to follow one; if the log is complete, `seal --end` seals it"
-            )
-        }
-        Finality::Lag(_) => {
-            let records = plan.cut.records.map(|records| format!("{records} records"));
-            let age = plan.cut.age.map(|age| format!("an age of {} s", age.as_secs()));
-            let bounds = [records, Some(format!("{} bytes", plan.cut.bytes)), age];
-            format!("a chunk ends with {}", bounds.into_iter().flatten().collect::<Vec<_>>().join(" or "))
-        }
-    }
 }

@@ -1,16 +1,16 @@
 //! `loghold status`: shows whether all is well, and the streams, tables and chunks that there are.
 
-pub(crate) mod report;
 pub(crate) mod seen;
 mod text;
 pub(crate) mod top;
 
+use crate::args::settings::Settings;
 use crate::args::stream::WatchedArguments;
-use crate::commands::status::seen::{Asked, Looking};
+use crate::commands::status::seen::Asked;
 use crate::commands::status::text::print_status;
-use crate::context::Context;
-use crate::exit::{Exit, Outcome};
-use crate::settings::Settings;
+use crate::operations::context::Context;
+use crate::operations::looking::Looking;
+use crate::process::exit::{Exit, Outcome};
 
 pub(crate) fn run(watched: &WatchedArguments, settings: Settings, is_check: bool) -> Outcome<Exit> {
     let context = Context::new(settings);

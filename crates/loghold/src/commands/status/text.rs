@@ -5,14 +5,14 @@ use std::time::Duration;
 use quantity::{counted, show_bytes, show_duration};
 
 use crate::args::OutputFormat;
-use crate::block_range::{show_block_range, show_block_ranges};
-use crate::chunk_report::{BlocksReport, ChunkReport};
-use crate::commands::status::report::{BlocksHere, StatusReport};
-use crate::commands::status::seen::Seen;
 use crate::commands::stream::list::{HEADINGS, cells};
-use crate::exit::{Exit, Outcome};
-use crate::output::{print, print_object, print_rows};
-use crate::table_report::{PlannedTable, StreamRow, StreamsReport};
+use crate::operations::looking::Seen;
+use crate::operations::status::{BlocksHere, StatusReport};
+use crate::process::exit::{Exit, Outcome};
+use crate::reports::chunk::{BlocksReport, ChunkReport};
+use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
+use crate::terminal::output::{print, print_object, print_rows};
+use crate::text::block_range::{show_block_range, show_block_ranges};
 
 /// The most missing chunks that are shown to people, and the most streams.
 const MISSING_SHOWN_MAX: usize = 10;

@@ -8,14 +8,15 @@ use quantity::show_bytes;
 use tokio::time::timeout;
 
 use crate::args::OutputFormat;
+use crate::args::settings::Settings;
 use crate::args::stream::WatchedArguments;
-use crate::commands::status::seen::{Asked, Looking};
+use crate::commands::status::seen::Asked;
 use crate::commands::status::text::print_status;
-use crate::context::Context;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::runtime::runtime;
-use crate::settings::Settings;
-use crate::stop_signal::StopSignal;
+use crate::operations::context::Context;
+use crate::operations::looking::Looking;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::runtime;
+use crate::process::stop_signal::StopSignal;
 
 /// Clears the screen, and moves the cursor to its beginning.
 const CLEAR: &[u8] = b"\x1b[H\x1b[2J";

@@ -14,19 +14,19 @@ use reqwest::header::CONTENT_TYPE;
 use serde::Serialize;
 
 use crate::args::OutputFormat;
+use crate::args::settings::Settings;
 use crate::args::stream::{AppendArguments, InputFormat};
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::batches::Batches;
 use crate::commands::stream::client::{ANSWER_MAX, Client};
 use crate::commands::stream::inputs::Input;
 use crate::commands::stream::report::Stream;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::notes::Notes;
-use crate::output::{plain, print, print_object};
-use crate::protocol::{Appended, FRAMES};
-use crate::runtime::{in_thread, run_until_stopped, runtime, start_thread};
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{in_thread, run_until_stopped, runtime, start_thread};
+use crate::process::stop_signal::Until;
+use crate::reports::protocol::{Appended, FRAMES};
+use crate::terminal::notes::Notes;
+use crate::terminal::output::{plain, print, print_object};
 
 /// How long the command waits to hear of values without a column.
 const MISFITS_TIME_MAX: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use host::locked;
 
-use crate::exit::Outcome;
+use crate::process::exit::Outcome;
 
 /// A batch takes no further record beyond this size. A single record may be larger.
 const BYTES_MAX: usize = 2 << 20;

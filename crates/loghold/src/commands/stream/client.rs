@@ -12,12 +12,12 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use url::{Host, Url};
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::read_text;
-use crate::notes::Notes;
-use crate::protocol::Refusal;
-use crate::settings::Settings;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_text;
+use crate::reports::protocol::Refusal;
+use crate::terminal::notes::Notes;
 
 /// How long a daemon that has never answered is waited for. A script may have started it a moment ago.
 const START_MAX: Duration = Duration::from_secs(2);

@@ -8,18 +8,18 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use streams::ERASED_MAX;
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::client::{Client, PAUSE};
 use crate::commands::stream::record_numbers;
 use crate::commands::stream::report::{Erasing, Whole};
-use crate::confirm::confirm_after_input;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::read_text;
-use crate::output::print_object;
-use crate::runtime::runtime;
-use crate::settings::Settings;
-use crate::table_report::StreamRow;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_text;
+use crate::process::runtime::runtime;
+use crate::reports::table::StreamRow;
+use crate::terminal::confirm::confirm_after_input;
+use crate::terminal::output::print_object;
 
 /// Room for the most records, with some other columns.
 const INPUT_BYTES_MAX: usize = 256 << 20;

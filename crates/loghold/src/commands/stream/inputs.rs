@@ -12,9 +12,9 @@ use intake::{Format, Records, Survey};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::commands::stream::batches::LENGTH_BYTES;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::input::{open, shown};
-use crate::notes::Notes;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::{open, shown};
+use crate::terminal::notes::Notes;
 
 /// The beginning of a pipe is checked like a file: so many bytes, or what comes in this time after the first.
 const HEAD_BYTES_MAX: usize = 8 << 20;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use quantity::{counted, show_bytes, show_duration};
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::exit::{Exit, Outcome};
-use crate::output::print_rows;
-use crate::runtime::runtime;
-use crate::settings::Settings;
-use crate::table_report::{StreamRow, StreamsReport};
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
+use crate::reports::table::{StreamRow, StreamsReport};
+use crate::terminal::output::print_rows;
 
 pub(crate) const HEADINGS: [&str; 9] =
     ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE", "MISFITS", "CONSUMERS"];

@@ -2,12 +2,12 @@
 
 use reqwest::Method;
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::exit::{Exit, Outcome};
-use crate::loss_report::LossReport;
-use crate::runtime::runtime;
-use crate::settings::Settings;
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
+use crate::reports::loss::LossReport;
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     ask(&Method::DELETE, name, server, settings)?.print(settings.format)

@@ -15,9 +15,9 @@ mod show;
 pub(crate) mod sql;
 pub(crate) mod tail;
 
+use crate::args::settings::Settings;
 use crate::args::stream::StreamCommand;
-use crate::exit::{Exit, Outcome};
-use crate::settings::Settings;
+use crate::process::exit::{Exit, Outcome};
 
 pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit> {
     match command {

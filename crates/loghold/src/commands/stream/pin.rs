@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use reqwest::Method;
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::client::Client;
 use crate::commands::stream::report::{Stream, Whole};
 use crate::commands::stream::show::print_report;
-use crate::exit::{Exit, Outcome};
-use crate::runtime::runtime;
-use crate::settings::Settings;
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
 
 /// How often the command shows that it still waits.
 const SHOW_EVERY: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::table_report::{ConsumerReport, StreamRow};
+use crate::reports::table::{ConsumerReport, StreamRow};
 
 /// A report with the fields that a command reads, and with all that the daemon has sent.
 #[derive(Debug)]

@@ -5,14 +5,14 @@ use quantity::counted;
 use reqwest::Method;
 use serde_json::Value;
 
+use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::confirm::confirm;
-use crate::exit::{Exit, Outcome};
-use crate::output::print_object;
-use crate::runtime::runtime;
-use crate::settings::Settings;
-use crate::table_report::StreamRow;
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
+use crate::reports::table::StreamRow;
+use crate::terminal::confirm::confirm;
+use crate::terminal::output::print_object;
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;

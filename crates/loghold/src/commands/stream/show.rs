@@ -4,14 +4,14 @@ use quantity::counted;
 use streams::SEALER;
 
 use crate::args::OutputFormat;
+use crate::args::settings::Settings;
 use crate::args::stream::{SERVER, ServerArguments};
 use crate::commands::stream::client::Client;
 use crate::commands::stream::list::cells;
 use crate::commands::stream::report::{Column, Stream, Whole};
-use crate::exit::{Exit, Outcome};
-use crate::output::{plain, print, print_object, print_rows};
-use crate::runtime::runtime;
-use crate::settings::Settings;
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
+use crate::terminal::output::{plain, print, print_object, print_rows};
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let report = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;

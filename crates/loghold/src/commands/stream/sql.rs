@@ -7,13 +7,13 @@ use std::process::{Command, Stdio};
 use url::Url;
 
 use crate::args::OutputFormat;
+use crate::args::settings::Settings;
 use crate::args::stream::SqlArguments;
 use crate::commands::sql_init::sql_text;
 use crate::commands::stream::client::Client;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::runtime::runtime;
-use crate::settings::Settings;
-use crate::table_report::StreamsReport;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::runtime;
+use crate::reports::table::StreamsReport;
 
 const DUCKDB: &str = "duckdb";
 

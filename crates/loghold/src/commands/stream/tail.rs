@@ -8,15 +8,15 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use crate::args::OutputFormat;
+use crate::args::settings::Settings;
 use crate::args::stream::TailArguments;
 use crate::commands::stream::client::{ANSWER_MAX, Client, PAUSE};
 use crate::commands::stream::report;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{Stream, plain};
-use crate::protocol::Refusal;
-use crate::runtime::{run_until_stopped, runtime};
-use crate::settings::Settings;
-use crate::stop_signal::Until;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::{run_until_stopped, runtime};
+use crate::process::stop_signal::Until;
+use crate::reports::protocol::Refusal;
+use crate::terminal::output::{Stream, plain};
 
 const LINES: u64 = 10;
 

@@ -8,8 +8,8 @@ use std::os::unix::process::ExitStatusExt;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
-use crate::exit::{Exit, Failure, Outcome};
-use crate::stop_signal::is_of_terminals;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::stop_signal::is_of_terminals;
 
 /// The signals with which a user or a service manager ends a run.
 pub(crate) const ENDING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];

@@ -6,7 +6,7 @@ use data_manager::status::{ChunkState, ChunkStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::status::report::is_missing;
+use crate::operations::status::is_missing;
 
 /// The state of a part of the blocks. If several apply, the last one in this list counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::path_report::PathReport;
+use crate::reports::path::PathReport;
 
 /// The longest silence on a stream. Then an empty event is sent, so that both ends notice a lost connection.
 const SILENCE_MAX: Duration = Duration::from_secs(15);

@@ -12,20 +12,20 @@ use service::{chunks_of, look};
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseRenewArguments};
 use crate::args::{VerifyArguments, WhyArguments};
-use crate::chunk_report::{BlocksReport, ChunkReport, order};
-use crate::commands::chunk::find::{Found, found};
-use crate::commands::chunk::get::expect_no_files;
-use crate::commands::chunk::is_in_states;
-use crate::commands::chunk::verify::Damage;
-use crate::commands::chunk::why::chunk_of;
-use crate::commands::fleet::report::{FleetReport, report};
-use crate::commands::lease::LeaseReport;
-use crate::commands::status::report::BlocksHere;
-use crate::exit::{Failure, Outcome};
-use crate::input::as_utf8;
-use crate::notes::Notes;
-use crate::operation::Operation;
-use crate::selection::{FileReport, Question, Selection, lease_named, made_up_name, owner_text};
+use crate::operations::find::{Found, found};
+use crate::operations::get::expect_no_files;
+use crate::operations::lease::LeaseReport;
+use crate::operations::operation::Operation;
+use crate::operations::selection::{FileReport, Question, Selection, lease_named, made_up_name, owner_text};
+use crate::operations::status::BlocksHere;
+use crate::operations::statuses::is_in_states;
+use crate::operations::verify::Damage;
+use crate::operations::why::chunk_of;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::input::as_utf8;
+use crate::process::stop_signal::Until;
+use crate::reports::chunk::{BlocksReport, ChunkReport, order};
+use crate::reports::fleet::{FleetReport, report};
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::coverage::{self, Run};
 use crate::server::http::headers::expect_plain_body;
@@ -35,7 +35,7 @@ use crate::server::http::parameters::{
 };
 use crate::server::http::reply::{Created, Json, Problem};
 use crate::server::worker::Worker;
-use crate::stop_signal::Until;
+use crate::terminal::notes::Notes;
 
 /// The most files in one answer.
 const FILES_MAX: usize = 100_000;

@@ -14,10 +14,11 @@ use streams::{
 };
 use tokio::sync::mpsc;
 
-use crate::commands::log::RECORD_BYTES_MAX;
-use crate::exit::Failure;
-use crate::path_report::PathReport;
-use crate::protocol::{Appended, FRAMES, Trimmed};
+use crate::process::exit::Failure;
+use crate::reports::path::PathReport;
+use crate::reports::protocol::{Appended, FRAMES, Trimmed};
+use crate::reports::served_log::RECORD_BYTES_MAX;
+use crate::reports::table::ConsumerReport;
 use crate::server::budget::Share;
 use crate::server::http::api::Api;
 use crate::server::http::call::{Call, Client, blocking};
@@ -29,7 +30,6 @@ use crate::server::http::parameters::{
 };
 use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, of_kind};
 use crate::server::token::Scope;
-use crate::table_report::ConsumerReport;
 
 /// The default number of records in an answer that does not follow the log.
 const RECORDS: u64 = 1000;

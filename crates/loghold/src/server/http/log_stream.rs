@@ -7,7 +7,7 @@ use rtrans::{Error, Follow, Record};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
-use crate::commands::log::records_out::{RecordReport, report};
+use crate::reports::record::{RecordReport, report};
 use crate::server::http::events::written;
 use crate::server::http::reply::Problem;
 

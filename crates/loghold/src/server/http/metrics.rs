@@ -22,6 +22,7 @@ use s3_endpoint::Endpoint;
 use streams::{Backlog, NamedStreams, Stream};
 
 use crate::health::trouble::CODES;
+use crate::reports::table::ConsumerReport;
 use crate::server::http::api::Api;
 use crate::server::http::call::Call;
 use crate::server::http::headers::accepts;
@@ -31,7 +32,6 @@ use crate::server::http::process::Process;
 use crate::server::http::reply::{OPEN_METRICS, PLAIN_METRICS, Problem, text};
 use crate::server::http::stream_metrics::StreamMetrics;
 use crate::server::jobs::FollowerLag;
-use crate::table_report::ConsumerReport;
 
 /// The most consumers that have a value of their own.
 const CONSUMERS_MAX: usize = 100;

@@ -45,12 +45,12 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use crate::process::stop_signal::end_of;
 use crate::server::daemon::Daemon;
 use crate::server::http::api::Api;
 use crate::server::http::call::Client;
 use crate::server::http::router::Router;
 use crate::server::s3::Rest;
-use crate::stop_signal::end_of;
 
 /// How often the page gets the whole state.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

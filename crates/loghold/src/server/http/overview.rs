@@ -13,11 +13,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use streams::Output;
 
-use crate::commands::lease::LeaseReport;
-use crate::commands::sealing::why::{WhyReport, report_on};
-use crate::commands::status::report::StatusReport;
-use crate::exit::{Failure, Outcome};
 use crate::health::Parts;
+use crate::operations::lease::LeaseReport;
+use crate::operations::status::StatusReport;
+use crate::plans::why::{WhyReport, report_on};
+use crate::process::exit::{Failure, Outcome};
+use crate::process::stop_signal::end_of;
+use crate::reports::table::PlannedTable;
 use crate::server::http::api::{Api, unix_ms};
 use crate::server::http::call::Call;
 use crate::server::http::events::{Place, written};
@@ -27,8 +29,6 @@ use crate::server::http::log::LogReport;
 use crate::server::http::parameters::{Nothing, Switch, is_on};
 use crate::server::http::reply::{EVENTS, Json, Problem, of_kind};
 use crate::server::jobs::{JobReport, shown_without_secrets};
-use crate::stop_signal::end_of;
-use crate::table_report::PlannedTable;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Sealing {

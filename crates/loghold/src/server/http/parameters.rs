@@ -16,9 +16,9 @@ use streams::{Keep, RecordRef, Start};
 
 use crate::args::StateName;
 use crate::args::log::Durability;
-use crate::block_range::{parse_block, parse_block_range};
-use crate::id_prefix::IdPrefix;
-use crate::timestamp::parse_moment;
+use crate::text::block_range::{parse_block, parse_block_range};
+use crate::text::id_prefix::IdPrefix;
+use crate::text::timestamp::parse_moment;
 
 /// Defines a parameter that a function reads from its text.
 macro_rules! parameter {

@@ -9,7 +9,7 @@ use prometheus_client::encoding::text::encode;
 
 use super::metrics::Snapshot;
 use super::stream_metrics::StreamMetrics;
-use crate::protocol::CODES;
+use crate::reports::protocol::CODES;
 
 const SETTINGS: &str = "\
 # Settings of `loghold serve`

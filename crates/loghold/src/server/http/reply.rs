@@ -8,8 +8,8 @@ use hyper::{Response, StatusCode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 
-use crate::exit::Failure;
-use crate::protocol::CODES;
+use crate::process::exit::Failure;
+use crate::reports::protocol::CODES;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const LINES: &str = "application/x-ndjson";

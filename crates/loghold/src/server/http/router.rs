@@ -15,7 +15,7 @@ use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, Response};
 use tower_service::Service;
 
-use crate::commands::log::served::{LOG, directory};
+use crate::reports::served_log::{LOG, directory};
 use crate::server::http::api::Api;
 use crate::server::http::call::Client;
 use crate::server::http::headers::single;

@@ -7,8 +7,9 @@ use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
 use streams::{Erasing, NamedStream, NamedStreams};
 
-use crate::protocol::Appended;
-use crate::secrets::without_secrets;
+use crate::process::secrets::without_secrets;
+use crate::reports::protocol::Appended;
+use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
 use crate::server::http::intake;
@@ -16,7 +17,6 @@ use crate::server::http::log::{Appending, LogReport, bytes_max};
 use crate::server::http::parameters::{Count, Nothing, Switch, is_on};
 use crate::server::http::reply::{Created, Json, Problem};
 use crate::server::http::upkeep::ErasingReport;
-use crate::table_report::{StreamRow, StreamsReport};
 
 /// How many rows are sent unless the request says otherwise, and at most.
 const ROWS: u64 = 10;

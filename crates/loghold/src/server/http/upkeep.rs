@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use streams::{ERASED_MAX, Erasing};
 
-use crate::loss_report::LossReport;
+use crate::reports::loss::LossReport;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::Nothing;
 use crate::server::http::reply::{Json, Problem};

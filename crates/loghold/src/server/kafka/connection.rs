@@ -14,12 +14,12 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::process::stop_signal::end_of;
 use crate::server::budget::Share;
 use crate::server::kafka::broker::{Broker, Caller};
 use crate::server::kafka::produce::BATCH_BYTES_MAX;
 use crate::server::kafka::session::{Reply, Session};
 use crate::server::token::Scopes;
-use crate::stop_signal::end_of;
 
 /// A request may be somewhat longer than a batch, so that a batch that is just too long gets a proper refusal.
 const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (4 << 20);

@@ -17,9 +17,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::process::stop_signal::end_of;
 use crate::server::daemon::Daemon;
 use crate::server::kafka::broker::Broker;
-use crate::stop_signal::end_of;
 
 /// The most connections at the same time, if the process may have enough files.
 const CONNECTIONS_MAX: usize = 4096;

@@ -20,12 +20,12 @@ use sha2::{Digest, Sha256};
 use url::Url;
 
 use crate::args::serve::ServeArguments;
-use crate::commands::fleet::join::machine_name;
-use crate::exit::Outcome;
+use crate::args::settings::Settings;
 use crate::health::outlook::KnownFleet;
+use crate::operations::join::machine_name;
+use crate::process::exit::Outcome;
 use crate::server::access::read_keys;
 use crate::server::peers::layered_store::AnyStore;
-use crate::settings::Settings;
 
 /// How often it is checked whether this worker has read a new plan. That takes no request.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -15,8 +15,7 @@ use tokio::runtime::Handle;
 use url::Url;
 
 use crate::args::serve::BucketArgument;
-use crate::exit::{Failure, Outcome};
-use crate::notes::Notes;
+use crate::process::exit::{Failure, Outcome};
 use crate::server::chosen::Chosen;
 use crate::server::peers::layered_store::{AnyStore, Layer, LayeredStore};
 use crate::server::peers::neighbours::{Neighbours, address_of, name_among_workers};
@@ -27,6 +26,7 @@ use crate::server::s3::directory::location_of;
 use crate::server::s3::lists::{AsCached, ListRoom, LiveLists, RemoteLists, room_for_lists};
 use crate::server::s3::source::{Kind, Source};
 use crate::server::worker::Worker;
+use crate::terminal::notes::Notes;
 
 /// A directory in the cache, for the last known listings of each bucket.
 const PAGES_DIR: &str = "lists";

@@ -12,10 +12,10 @@ use object_store::path::Path;
 use url::Url;
 
 use crate::health::trouble::Trouble;
-use crate::notes::{LastProblem, Notes};
-use crate::secrets::without_secrets;
+use crate::process::secrets::without_secrets;
 use crate::server::named;
 use crate::server::peers::layered_store::AnyStore;
+use crate::terminal::notes::{LastProblem, Notes};
 
 /// How often a bucket is asked, and how long until a second request checks whether it answers at all.
 const ASK_EVERY: Duration = Duration::from_secs(8);

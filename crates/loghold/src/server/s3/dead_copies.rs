@@ -94,7 +94,7 @@ mod tests {
             "t/other",
         ];
         let mut left = BTreeSet::new();
-        crate::runtime::runtime().unwrap().block_on(async {
+        crate::process::runtime::runtime().unwrap().block_on(async {
             let cached = CachedStore::new(&cache, "bucket", Arc::clone(&store));
             for key in keys.map(Path::from) {
                 store.put(&key, vec![7; 100].into()).await.unwrap();

@@ -21,9 +21,8 @@ use sealer::Objects;
 use streams::{Catalog, Output, Streams, TableCopies};
 use tokio::runtime::Handle;
 
-use crate::exit::{Failure, Outcome};
 use crate::health::trouble::Trouble;
-use crate::notes::Notes;
+use crate::process::exit::{Failure, Outcome};
 use crate::server::access::Credentials;
 use crate::server::chosen::Chosen;
 use crate::server::named;
@@ -33,6 +32,7 @@ pub(super) use crate::server::s3::iceberg_rest::Rest;
 use crate::server::s3::lists::room_for_lists;
 use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
+use crate::terminal::notes::Notes;
 
 /// The cache's directory, in the first data directory.
 const CACHE_DIR: &str = ".objects";

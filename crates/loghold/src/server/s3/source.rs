@@ -11,8 +11,8 @@ use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, RetryConfig};
 use url::Url;
 
-use crate::exit::{Failure, Outcome};
-use crate::secrets::without_secrets;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::secrets::without_secrets;
 use crate::server::chosen::Chosen;
 use crate::server::peers::layered_store::AnyStore;
 use crate::server::s3::directory::Directory;

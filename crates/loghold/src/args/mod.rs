@@ -1,0 +1,449 @@
+//! The command line as it is typed: one definition for parsing, help, completions and man pages.
+//! No file, variable or clock is read here.
+
+pub(crate) mod apply;
+pub(crate) mod dir;
+pub(crate) mod fleet;
+pub(crate) mod lease;
+pub(crate) mod log;
+#[cfg(feature = "nats")]
+pub(crate) mod relay;
+mod scope;
+pub(crate) mod sealing;
+pub(crate) mod serve;
+pub(crate) mod settings;
+pub(crate) mod stream;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, ColorChoice, Parser, Subcommand, ValueEnum, ValueHint};
+use clap_complete::Shell;
+use serde::{Deserialize, Serialize};
+
+use crate::args::dir::dir;
+use crate::import::detect::ImportFormat;
+use crate::import::peer_id::PeerId;
+use crate::process::exit::EXIT_CODES;
+use crate::text::block_range::{parse_block, parse_block_range};
+use crate::text::id_prefix::IdPrefix;
+use crate::text::mirror::parse_mirror;
+use data_manager::dataset::Dataset;
+use data_manager::options::Mirror;
+use quantity::{parse_bytes, parse_duration, parse_rate};
+
+/// Half-open blocks. A name of its own, so that clap takes it for one value.
+pub(crate) type Blocks = std::ops::Range<u64>;
+
+/// The whole command line.
+#[derive(Debug, Parser)]
+#[command(name = "loghold", version, about = env!("CARGO_PKG_DESCRIPTION"), after_help = EXIT_CODES, max_term_width = 100)]
+#[command(propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    pub(crate) global: GlobalArguments,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+/// Over the options of what fetches.
+const DOWNLOAD_HEADING: &str = "Download options";
+
+pub(crate) use self::scope::command;
+
+/// What every command takes. Where an option has no effect, [`command`] leaves it out of the help.
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Global options")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub(crate) struct GlobalArguments {
+    #[arg(
+        help = "The directory for local chunks; repeat it for several disks [env: LOGHOLD_DATA_DIR, separated by :]"
+    )]
+    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    pub(crate) data_dir: Vec<PathBuf>,
+    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records)
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
+    pub(crate) output: OutputFormat,
+    /// The same as -o json
+    #[arg(long, global = true, conflicts_with = "output", hide = true)]
+    pub(crate) json: bool,
+    #[arg(help = "Use colours; auto means on a terminal, unless NO_COLOR is set")]
+    #[arg(long, global = true, value_name = "WHEN", value_enum, default_value_t)]
+    pub(crate) color: ColorChoice,
+    /// Print only errors on stderr
+    #[arg(short, long, global = true, conflicts_with = "verbose")]
+    pub(crate) quiet: bool,
+    /// Print more on stderr, such as what happens to each chunk
+    #[arg(short, long, global = true)]
+    pub(crate) verbose: bool,
+    /// Allow downloads from loopback and private addresses (never from link-local ones)
+    #[arg(long, global = true)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) allow_private: bool,
+    /// Allow file:// URLs and local paths; use it only with descriptors that you trust
+    #[arg(long, global = true)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) allow_files: bool,
+    /// Limit the total download rate, such as 10MiB/s
+    #[arg(long, global = true, value_name = "RATE", value_parser = parse_rate)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) limit_rate: Option<u64>,
+    /// Keep this much free on each disk, such as 10GiB [default: 1GiB, at most a tenth of the disk]
+    #[arg(long, global = true, value_name = "SIZE", value_parser = parse_bytes)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) keep_free: Option<u64>,
+    /// Open at most N requests at once, 1 to 1024 [default: 256]
+    #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) connections: Option<u32>,
+    /// Also trust the certificate authorities in this PEM file; repeatable
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) ca_file: Vec<PathBuf>,
+    /// If a URL that begins with PREFIX fails, try it with OTHER instead; repeatable
+    #[arg(long, global = true, value_name = "PREFIX=OTHER", value_parser = parse_mirror)]
+    #[arg(help_heading = DOWNLOAD_HEADING)]
+    pub(crate) mirror: Vec<Mirror>,
+}
+
+/// How results are printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(crate) enum OutputFormat {
+    /// Aligned columns.
+    #[default]
+    Table,
+    /// One JSON document.
+    Json,
+    /// One JSON document per line.
+    Jsonl,
+    /// Only the bytes of records, or the values of a query.
+    Raw,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Append JSON, CSV or lines of text to a stream
+    #[command(after_help = stream::APPEND_HELP)]
+    Append(stream::AppendArguments),
+    #[command(after_help = stream::SQL_HELP, about = "Query the tables of streams with DuckDB")]
+    Sql(stream::SqlArguments),
+    /// Print the last records of a stream, and follow it
+    Tail(stream::TailArguments),
+    /// List the streams with their rows, rate, lag, size and consumers
+    Streams(stream::ServerArguments),
+    /// Show a stream's columns, choose their types, erase rows, or remove it
+    #[command(subcommand, arg_required_else_help = true)]
+    Stream(stream::StreamCommand),
+    /// Manage local chunks
+    #[command(subcommand, arg_required_else_help = true)]
+    Chunk(ChunkCommand),
+    /// Append to, read and maintain a single log, without a daemon
+    #[command(arg_required_else_help = true)]
+    Log(log::LogArguments),
+    /// Print the paths of the files that contain a range of blocks
+    Files(FilesArguments),
+    /// Protect files from removal for a limited time
+    #[command(subcommand, arg_required_else_help = true)]
+    Lease(lease::LeaseCommand),
+    /// Run a command while a lease protects the files that it reads
+    #[command(after_help = lease::WITH_HELP)]
+    With(lease::WithArguments),
+    /// Print what a SQL engine needs to read tables and local chunks
+    SqlInit(lease::SqlInitArguments),
+    /// Turn finished records of a log into Parquet files in a store, each record once
+    #[command(after_help = sealing::SEAL_HELP)]
+    Seal(sealing::SealArguments),
+    /// Print the records of a dataset: from its sealed chunks, then from the log
+    #[command(after_help = sealing::READ_HELP)]
+    Read(sealing::ReadLineArguments),
+    /// Show whether a block is in a sealed chunk or still in the log
+    #[command(after_help = sealing::FIND_HELP)]
+    Find(sealing::FindArguments),
+    /// Check a store, merge its small chunks, or describe its tables
+    #[command(subcommand, arg_required_else_help = true)]
+    Store(sealing::StoreCommand),
+    /// Download the sealed chunks of a store, and keep them up to date
+    #[command(after_help = apply::APPLY_HELP)]
+    Apply(apply::ApplyArguments),
+    /// Share the chunks of a store among many workers
+    #[command(subcommand, arg_required_else_help = true, after_help = fleet::FLEET_HELP)]
+    Fleet(fleet::FleetCommand),
+    /// Show whether all is well, and what to do if it is not
+    Status {
+        /// End with the exit code 1 if something needs care
+        #[arg(long)]
+        check: bool,
+        #[command(flatten)]
+        watched: stream::WatchedArguments,
+    },
+    /// Show the status with the last hour's rates, updated every two seconds
+    Top {
+        /// Time between two updates
+        #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
+        interval: Duration,
+        #[command(flatten)]
+        watched: stream::WatchedArguments,
+    },
+    /// Run the daemon, which takes records and serves their tables to SQL engines
+    #[command(after_help = serve::SERVE_HELP)]
+    Serve(serve::ServeArguments),
+    /// Show the settings of `serve`
+    #[command(subcommand, arg_required_else_help = true)]
+    Config(serve::ConfigCommand),
+    /// Collect information for a bug report
+    #[command(subcommand, arg_required_else_help = true)]
+    Debug(DebugCommand),
+    /// Show what Loghold can do, on this machine and without a network
+    #[command(after_help = DEMO_HELP)]
+    Demo(DemoArguments),
+    /// Print a completion script for a shell
+    Completions {
+        /// The shell
+        #[arg(value_enum)]
+        shell: Shell,
+    },
+    /// Print the man page of the program, or of a command such as `chunk get`
+    Man {
+        /// The command [default: the whole program]
+        #[arg(value_name = "COMMAND")]
+        command: Vec<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DebugCommand {
+    /// Print the settings, the state and details of the machine as one JSON document, without secrets
+    Bundle,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DemoArguments {
+    /// Use these records: JSON Lines with `kind`, and the block in `number` or `block_number`
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(crate) input: Option<PathBuf>,
+    /// Generate N chunks, 2 to 1000
+    #[arg(long, value_name = "N", default_value_t = 24, value_parser = clap::value_parser!(u64).range(2..=1000))]
+    #[arg(conflicts_with = "input")]
+    pub(crate) chunks: u64,
+    /// Keep the temporary data directory
+    #[arg(long)]
+    pub(crate) keep: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ChunkCommand {
+    /// Download the chunks that descriptors name, and wait for them
+    #[command(after_help = DESCRIPTOR_HELP)]
+    Get(GetArguments),
+    /// Remove chunks by id, or by dataset and blocks
+    Rm(RemoveArguments),
+    /// List local chunks
+    Ls(ListArguments),
+    /// Print the path and the id of the chunk that contains a block
+    Find(FindArguments),
+    /// Explain the state of a block or a chunk
+    Why(WhyArguments),
+    /// Wait until all blocks of a range are here
+    Wait(WaitArguments),
+    /// Print the paths of the files that contain a range of blocks
+    Files(FilesArguments),
+    /// Compare chunks with their digests, and download damaged ones again
+    Verify(VerifyArguments),
+    /// Make descriptors from a listing, an assignment or a manifest
+    #[command(after_help = IMPORT_HELP)]
+    Import(ImportArguments),
+}
+
+const DESCRIPTOR_HELP: &str = r#"A descriptor is a JSON object. The input has one or more of them, as an array or one after the other:
+  {"id": "0x<64 hex digits>", "dataset_id": "0x<64 hex digits>" or "<name>",
+   "block_range": {"start": 0, "end": 36},
+   "files": {"blocks.parquet": "https://...#sha256=<hex>&size=<bytes>"}, "priority": 0}
+The range does not include its end. A dataset's name stands for its SHA-256.
+The part after the # is optional, and is checked: sha256, blake3, size.
+priority is optional; higher ones come first.
+
+After ^C, run the same command again to continue the downloads.
+Exit codes: 4 when some chunks failed, 6 when all failed."#;
+
+const DEMO_HELP: &str = "\
+Some steps read the files of a chunk and compare them with its descriptor. They show the first digits of each SHA-256, and the path below the data directory.
+
+In JSON, a step has number, what, proof, files and seconds. files has the whole path and sha256 of each file, and is empty if the step compares none. If a path is not UTF-8, path is null, and path_url has its exact bytes.";
+
+const IMPORT_HELP: &str = "\
+SOURCE is a directory, a file, or an s3://, gs://, az:// or http(s):// URL:
+  a listing in SQD's layout  <top>/<first block>-<last block>-<hash>/<table>.parquet; a chunk counts
+                             when its blocks.parquet is there. The dataset's name is the bucket's
+                             URL, or --dataset.
+  an SQD assignment          FlatBuffer, version 1, plain or gzipped; --worker picks the chunks of
+                             one worker.
+  a manifest                 JSON with files[{name, n_bytes}] whose names end in
+                             __<first>_to_<last>.parquet.
+The id of a chunk is the SHA-256 of the dataset's name, a zero byte, and the chunk's path.";
+
+#[derive(Debug, Args)]
+pub(crate) struct GetArguments {
+    /// Files with descriptors, or - for stdin
+    #[arg(value_name = "FILE|-", required = true, value_hint = ValueHint::FilePath)]
+    pub(crate) inputs: Vec<PathBuf>,
+    /// Stop waiting after this time, such as 90s, 5m or 1h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) timeout: Option<Duration>,
+    /// Give up on a chunk if its source fails, or sends nothing, for longer than this
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    pub(crate) patience: Duration,
+    /// Give up on a chunk after N failed attempts in a row instead
+    #[arg(long, value_name = "N", conflicts_with = "patience", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) give_up_after: Option<u32>,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+#[command(group = ArgGroup::new("what").required(true).args(["ids", "dataset"]))]
+pub(crate) struct RemoveArguments {
+    /// Ids, or their first digits
+    #[arg(value_name = "ID", value_parser = IdPrefix::parse)]
+    pub(crate) ids: Vec<IdPrefix>,
+    /// All chunks of this dataset
+    #[arg(long, value_parser = Dataset::parse)]
+    pub(crate) dataset: Option<Dataset>,
+    /// Only chunks inside this range of blocks, a..b or a..=b
+    #[arg(long, value_name = "RANGE", conflicts_with = "ids", value_parser = parse_block_range)]
+    pub(crate) blocks: Option<Blocks>,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct ListArguments {
+    /// Only chunks of this dataset
+    #[arg(long, value_parser = Dataset::parse)]
+    pub(crate) dataset: Option<Dataset>,
+    /// Only chunks in this state; repeatable
+    #[arg(long, value_enum)]
+    pub(crate) state: Vec<StateName>,
+}
+
+/// The states of a chunk, as they are typed and shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+pub(crate) enum StateName {
+    Queued,
+    Failed,
+    Staging,
+    Ready,
+    Retired,
+    Removing,
+    Away,
+    Partial,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct FindArguments {
+    /// The dataset: a name or an id
+    #[arg(value_parser = Dataset::parse)]
+    pub(crate) dataset: Dataset,
+    /// The block number
+    #[arg(value_parser = parse_block)]
+    pub(crate) block: u64,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct WhyArguments {
+    /// A dataset, followed by a block; or a chunk id, or its first digits
+    #[arg(value_name = "DATASET|ID")]
+    pub(crate) subject: String,
+    /// The block number
+    #[arg(value_parser = parse_block)]
+    pub(crate) block: Option<u64>,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct WaitArguments {
+    /// The dataset: a name or an id
+    #[arg(value_parser = Dataset::parse)]
+    pub(crate) dataset: Dataset,
+    /// The blocks, a..b or a..=b
+    #[arg(value_parser = parse_block_range)]
+    pub(crate) blocks: Blocks,
+    /// Stop waiting after this time, such as 90s, 5m or 1h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct FilesArguments {
+    /// The dataset: a name or an id
+    #[arg(value_parser = Dataset::parse)]
+    pub(crate) dataset: Dataset,
+    /// The blocks, a..b or a..=b; all of them if left out
+    #[arg(long, value_name = "RANGE", value_parser = parse_block_range)]
+    pub(crate) blocks: Option<Blocks>,
+    /// Only files of this table: NAME or NAME.parquet; repeatable
+    #[arg(long, value_name = "NAME")]
+    pub(crate) table: Vec<String>,
+    /// Protect these files from removal for this time, 1s to 30d
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) lease: Option<Duration>,
+}
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+pub(crate) struct VerifyArguments {
+    /// Ids, or their first digits; all chunks if left out
+    #[arg(value_name = "ID", value_parser = IdPrefix::parse)]
+    pub(crate) ids: Vec<IdPrefix>,
+    /// Read at most this much a second, such as 100MiB/s
+    #[arg(long, value_parser = parse_rate)]
+    pub(crate) rate: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    /// A directory, a file or a URL; a URL that ends in / is listed
+    #[arg(value_name = "SOURCE", value_hint = ValueHint::AnyPath)]
+    pub(crate) source: String,
+    /// The dataset's name or id; from an assignment, import only its chunks
+    #[arg(long, value_parser = Dataset::parse)]
+    pub(crate) dataset: Option<Dataset>,
+    /// The format of SOURCE
+    #[arg(long, value_enum, default_value = "auto")]
+    pub(crate) format: ImportFormat,
+    /// For an assignment: only the chunks of the worker with this peer id
+    #[arg(long, value_name = "PEERID", value_parser = PeerId::parse)]
+    pub(crate) worker: Option<PeerId>,
+    /// The URL of a manifest's files [default: beside the manifest]
+    #[arg(long, value_name = "URL")]
+    pub(crate) base_url: Option<url::Url>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Those with a text after the options.
+    fn with_long_lines(command: &clap::Command, found: &mut Vec<String>) {
+        let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let lines: Vec<&str> = text.lines().collect();
+        for pair in lines.windows(2) {
+            let is_cut = pair[0].len() > 80 && !pair[0].ends_with(['.', ':', ';', ')']);
+            let is_prose = !pair[0].starts_with(' ') && !pair[0].starts_with("loghold ");
+            if is_cut && is_prose && !pair[1].is_empty() {
+                found.push(format!("{}: {}", command.get_name(), pair[0]));
+            }
+        }
+        for below in command.get_subcommands() {
+            with_long_lines(below, found);
+        }
+    }
+
+    #[test]
+    fn help_is_broken_into_lines_by_the_width_of_the_terminal_alone() {
+        let mut found = Vec::new();
+        with_long_lines(&command(), &mut found);
+        assert!(found.is_empty(), "{found:#?}");
+    }
+}

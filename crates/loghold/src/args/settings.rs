@@ -1,0 +1,210 @@
+//! The settings from the command line and the environment.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chunk_store::{Reach, Store};
+use data_manager::AwayDir;
+use data_manager::data_manager::Parts;
+use data_manager::data_source::DataSource;
+use data_manager::options::{DataDir, Network, Options};
+use data_manager::sources::FileSource;
+
+use crate::args::dir::misread;
+use crate::args::{GlobalArguments, OutputFormat};
+use crate::process::exit::{Failure, Outcome};
+
+/// The variable that names the data directories.
+pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
+
+/// The file that marks the directory of `loghold serve DIR`, and the folder of its hold.
+const STREAMS_MARK: &str = "loghold.json";
+pub(crate) const HOLD_DIR: &str = "hold";
+
+/// The settings that commands use.
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    data_dirs: Vec<PathBuf>,
+    /// Without the data directories.
+    options: Options,
+    pub(crate) format: OutputFormat,
+    pub(crate) given: GlobalArguments,
+}
+
+impl Settings {
+    /// Combines the command line with the environment, which is read through `variable`. The command line
+    /// takes precedence.
+    pub(crate) fn resolve(
+        arguments: &GlobalArguments,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Settings {
+        let data_dirs: Vec<PathBuf> = if arguments.data_dir.is_empty() {
+            let listed = variable(DATA_DIR_VARIABLE).unwrap_or_default();
+            std::env::split_paths(&listed).filter(|dir| !dir.as_os_str().is_empty()).collect()
+        } else {
+            arguments.data_dir.clone()
+        };
+        // The directory of named streams has its hold in a folder. Taken for a hold itself, it would seem empty and well.
+        let hold_in = |dir: PathBuf| {
+            if dir.join(STREAMS_MARK).is_file() && dir.join(HOLD_DIR).is_dir() {
+                dir.join(HOLD_DIR)
+            } else {
+                dir
+            }
+        };
+        let data_dirs = data_dirs.into_iter().map(hold_in).collect();
+        let mut options = Options::new("");
+        options.limits.bytes_per_second_max = arguments.limit_rate;
+        if let Some(bytes) = arguments.keep_free {
+            options.limits.free_bytes_min = bytes;
+        }
+        if let Some(connections) = arguments.connections {
+            options.limits.connections_max = connections;
+            options.limits.connections_per_source_max = connections;
+        }
+        if arguments.allow_private {
+            options.network = Network::Private;
+        }
+        options.ca_files.clone_from(&arguments.ca_file);
+        options.mirrors.clone_from(&arguments.mirror);
+        Settings {
+            data_dirs,
+            options,
+            format: if arguments.json { OutputFormat::Json } else { arguments.output },
+            given: arguments.clone(),
+        }
+    }
+
+    /// Returns the options for opening the hold. Fails if no data directory is given.
+    pub(crate) fn hold_options(&self) -> Outcome<Options> {
+        if self.data_dirs.is_empty() {
+            return Err(Failure::usage("no data directory is given")
+                .hint(format!("give --data-dir DIR, or set {DATA_DIR_VARIABLE}")));
+        }
+        if let Some((dir, problem)) = self.data_dirs.iter().find_map(|dir| Some((dir, misread(dir)?))) {
+            return Err(Failure::usage(format!("{DATA_DIR_VARIABLE} names {}: {problem}", dir.display())));
+        }
+        let mut options = self.options.clone();
+        options.data_dirs =
+            self.data_dirs.iter().map(|dir| DataDir { path: dir.clone(), bytes_max: None }).collect();
+        Ok(options)
+    }
+
+    /// Returns the settings without the data directories whose disks are not mounted.
+    pub(crate) fn without(&self, away: &[AwayDir]) -> Settings {
+        let is_there =
+            |dir: &Path| std::path::absolute(dir).map_or(true, |dir| away.iter().all(|away| away.dir != dir));
+        let mut settings = self.clone();
+        settings.data_dirs.retain(|dir| is_there(dir));
+        settings.given.data_dir.retain(|dir| is_there(dir));
+        settings
+    }
+
+    /// Returns the settings with the data directories of others.
+    pub(crate) fn in_dirs_of(self, others: &Settings) -> Settings {
+        Settings { data_dirs: others.data_dirs.clone(), ..self }
+    }
+
+    /// Returns the names of the options for downloads that were given.
+    pub(crate) fn download_options(&self) -> impl Iterator<Item = &'static str> {
+        let given = &self.given;
+        let options = [
+            ("allow-private", given.allow_private),
+            ("limit-rate", given.limit_rate.is_some()),
+            ("keep-free", given.keep_free.is_some()),
+            ("connections", given.connections.is_some()),
+            ("mirror", !given.mirror.is_empty()),
+            ("ca-file", !given.ca_file.is_empty()),
+        ];
+        options.into_iter().filter(|(_, is_given)| *is_given).map(|(name, _)| name)
+    }
+
+    /// Returns the parts for opening the hold. They include a source for local files, if these are allowed.
+    pub(crate) fn hold_parts(&self) -> Parts {
+        if self.given.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
+    }
+
+    /// Returns whether descriptors may name files of this machine.
+    pub(crate) fn allows_files(&self) -> bool {
+        self.given.allow_files
+    }
+
+    /// Like [`Settings::hold_parts`], but always with a source for local files. This is for commands whose
+    /// user names the place to read from.
+    pub(crate) fn hold_parts_with_files() -> Parts {
+        let file: Arc<dyn DataSource> = Arc::new(FileSource);
+        Parts { sources: vec![("file".to_string(), file)], ..Parts::default() }
+    }
+
+    /// Returns the data directories. There are none if none were named.
+    pub(crate) fn data_dirs(&self) -> &[PathBuf] {
+        &self.data_dirs
+    }
+
+    /// Opens the store of sealed chunks at a URL.
+    pub(crate) fn store(&self, url: &str) -> Result<Store, chunk_store::Error> {
+        self.store_at(url, None)
+    }
+
+    /// Opens a store. If `endpoint` is given, it replaces that of the environment.
+    pub(crate) fn store_at(&self, url: &str, endpoint: Option<&str>) -> Result<Store, chunk_store::Error> {
+        let mut reach = Reach::default();
+        reach.endpoint = endpoint.map(str::to_owned);
+        reach.ca_files.clone_from(&self.options.ca_files);
+        Store::open_by(url, &reach)
+    }
+
+    /// Returns the options for asking sources without a hold.
+    pub(crate) fn source_options(&self) -> &Options {
+        &self.options
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::exit::Exit;
+
+    fn resolved(arguments: &GlobalArguments, dirs: &str) -> Settings {
+        Settings::resolve(arguments, |name| (name == DATA_DIR_VARIABLE).then(|| dirs.into()))
+    }
+
+    #[test]
+    fn the_command_line_wins_over_the_environment() {
+        let given = GlobalArguments { data_dir: vec!["/one".into()], ..GlobalArguments::default() };
+        let dirs = |settings: &Settings| {
+            let options = settings.hold_options().unwrap();
+            options.data_dirs.into_iter().map(|dir| dir.path).collect::<Vec<_>>()
+        };
+        assert_eq!(dirs(&resolved(&given, "/two")), [PathBuf::from("/one")]);
+        let none = GlobalArguments::default();
+        assert_eq!(dirs(&resolved(&none, "/two:/three:")), [PathBuf::from("/two"), PathBuf::from("/three")]);
+    }
+
+    #[test]
+    fn without_a_data_directory_the_hold_is_not_opened() {
+        let failure = resolved(&GlobalArguments::default(), "").hold_options().unwrap_err();
+        assert_eq!(failure.exit, Exit::Usage);
+        assert!(failure.hint.unwrap().contains("--data-dir"));
+    }
+
+    #[test]
+    fn limits_reach_the_hold() {
+        let arguments = GlobalArguments {
+            allow_private: true,
+            limit_rate: Some(4_096),
+            keep_free: Some(7),
+            connections: Some(3),
+            json: true,
+            ..GlobalArguments::default()
+        };
+        let settings = resolved(&arguments, "/one");
+        let options = settings.hold_options().unwrap();
+        assert_eq!(options.network, Network::Private);
+        assert_eq!(options.limits.bytes_per_second_max, Some(4_096));
+        assert_eq!(options.limits.free_bytes_min, 7);
+        assert_eq!((options.limits.connections_max, options.limits.connections_per_source_max), (3, 3));
+        assert_eq!(settings.format, OutputFormat::Json);
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads listings and single objects for an import, through the same sources as the hold.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_manager::data_source::{DataSource, FetchRequest, Listed, SourceError, SourceErrorKind, redacted};
+use data_manager::sources::{FileSource, Sources};
+use futures_util::StreamExt;
+use url::Url;
+
+use crate::args::settings::Settings;
+use crate::process::exit::{Failure, Outcome};
+use crate::process::runtime::runtime;
+
+/// How often a request is tried.
+const TRIES_MAX: u32 = 4;
+
+/// How long to wait after the first failure. The wait doubles after each further one.
+const FIRST_WAIT: Duration = Duration::from_millis(500);
+
+/// How long a source may send nothing.
+const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// Lists everything below a URL.
+pub(crate) fn list(settings: &Settings, url: &Url) -> Outcome<Vec<Listed>> {
+    ask(settings, url, &async |source| source.list(url.clone()).await)
+}
+
+/// Fetches one whole object.
+pub(crate) fn fetch(settings: &Settings, url: &Url, bytes_max: usize) -> Outcome<Vec<u8>> {
+    ask(settings, url, &async |source| fetch_once(source, url, bytes_max).await)
+}
+
+/// Repeats a request until it succeeds, or until another try cannot help.
+fn ask<T>(
+    settings: &Settings,
+    url: &Url,
+    request: &impl AsyncFn(&dyn DataSource) -> Result<T, SourceError>,
+) -> Outcome<T> {
+    runtime()?.block_on(async {
+        let mut sources = Sources::new(settings.source_options())?;
+        // Local files are allowed, because the user named this source on the command line. It does not come
+        // from a descriptor.
+        sources.register("file", Arc::new(FileSource));
+        let source = sources.get(url)?;
+        let (mut tries, mut wait) = (1, FIRST_WAIT);
+        loop {
+            match request(&*source).await {
+                Err(error) if tries < TRIES_MAX && may_pass(error.kind) => {
+                    tokio::time::sleep(error.retry_after.unwrap_or_default().clamp(wait, STALL_MAX)).await;
+                    wait *= 2;
+                    tries += 1;
+                }
+                answer => return Ok(answer?),
+            }
+        }
+    })
+}
+
+fn may_pass(kind: SourceErrorKind) -> bool {
+    matches!(kind, SourceErrorKind::Transient | SourceErrorKind::Internal | SourceErrorKind::Busy)
+}
+
+async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Result<Vec<u8>, SourceError> {
+    let (shown, request) = (redacted(url), FetchRequest { url: url.clone(), range: None, validator: None });
+    let stalled =
+        |_| SourceError::new(SourceErrorKind::Transient, format!("{shown}: no answer for {STALL_MAX:?}"));
+    let response = tokio::time::timeout(STALL_MAX, source.fetch(request)).await.map_err(stalled)??;
+    let length = response.length;
+    let mut body = response.body;
+    let mut bytes = Vec::new();
+    while let Some(part) = tokio::time::timeout(STALL_MAX, body.next()).await.map_err(stalled)? {
+        bytes.extend_from_slice(&part?);
+        if bytes.len() > bytes_max {
+            let message = format!("{shown} is longer than {} MiB", bytes_max >> 20);
+            return Err(SourceError::new(SourceErrorKind::Refused, message));
+        }
+    }
+    if length.is_some_and(|length| u64::try_from(bytes.len()) != Ok(length)) {
+        let message = format!("{shown}: the answer ended early");
+        return Err(SourceError::new(SourceErrorKind::Transient, message));
+    }
+    Ok(bytes)
+}
+
+/// Returns whether a local path is a directory. Fails if it does not exist.
+pub(crate) fn is_directory(path: &Path) -> Outcome<bool> {
+    path.metadata()
+        .map(|found| found.is_dir())
+        .map_err(|error| Failure::io(format!("looking at {}", path.display()), &error))
+}

@@ -1,0 +1,41 @@
+//! Makes a published list of chunks the wanted set.
+
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::process::exit::Outcome;
+use data_manager::assignment::{Assignment, Dropping, Priority};
+use data_manager::descriptor::Descriptor;
+use quantity::counted;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Assigning {
+    /// The hold keeps these chunks, and no others.
+    All { descriptors: Vec<Descriptor>, drain: Duration },
+    /// Nothing changes. Only the missing chunks are counted.
+    Missing,
+}
+
+impl Operation for Assigning {
+    const NAME: &'static str = "assign";
+    type Row = ();
+    /// How many chunks are wanted and not here.
+    type Report = usize;
+
+    fn removal(&self) -> Option<String> {
+        let Assigning::All { descriptors, .. } = self else { return None };
+        Some(format!("an assignment of {} and no others", counted(descriptors.len(), "chunk")))
+    }
+
+    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<usize> {
+        if let Assigning::All { descriptors, drain } = self {
+            let chunks = descriptors.iter().map(|descriptor| {
+                hold.note_dataset(descriptor.dataset.text());
+                (descriptor.chunk(), Priority(descriptor.priority))
+            });
+            let drop = Dropping::AfterApplied(*drain);
+            hold.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
+        }
+        Ok(hold.statuses_unready().iter().filter(|status| status.is_wanted).count())
+    }
+}

@@ -1,0 +1,58 @@
+//! Gathers one document for a bug report. It contains no secrets: only the names of variables, and URLs without
+//! credentials.
+
+use crate::operations::lease::LeaseReport;
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::operations::status::StatusReport;
+use crate::process::exit::Outcome;
+use crate::process::secrets::without_secrets;
+use crate::text::timestamp::show_time;
+use host::Clock;
+use serde::{Deserialize, Serialize};
+use std::thread::available_parallelism;
+
+/// The variables that the program or its clients use begin with these.
+const PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Bundle {
+    time: String,
+    version: String,
+    /// The kernel and the kind of machine.
+    system: String,
+    cores: usize,
+    /// The command line of the process that has the data directory open.
+    command: Vec<String>,
+    variables: Vec<String>,
+    status: StatusReport,
+    leases: Vec<LeaseReport>,
+}
+
+/// Makes the bundle in the process that has the hold open.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Gathering;
+
+impl Operation for Gathering {
+    const NAME: &'static str = "bundle";
+    type Row = ();
+    type Report = Bundle;
+
+    fn run(&self, Work { hold, health, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
+        let system = rustix::system::uname();
+        let parts = [system.sysname(), system.release(), system.machine()];
+        let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let mut variables: Vec<String> =
+            variables.filter(|name| PREFIXES.iter().any(|prefix| name.starts_with(prefix))).collect();
+        variables.sort();
+        Ok(Bundle {
+            time: show_time(Clock::system().wall()),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            system: parts.map(|part| part.to_string_lossy().into_owned()).join(" "),
+            cores: available_parallelism().map_or(0, usize::from),
+            command: std::env::args_os().map(|word| without_secrets(&word.to_string_lossy())).collect(),
+            variables,
+            status: StatusReport::of(hold, health),
+            leases: hold.leases().iter().map(LeaseReport::new).collect(),
+        })
+    }
+}

@@ -1,0 +1,176 @@
+//! Fetches the chunks that descriptors name, and waits until they are ready.
+
+use crate::operations::fetched::{End, fetch};
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::chunk::{ChunkReport, NO_ROOM};
+use data_manager::Hold;
+use data_manager::assignment::Priority;
+use data_manager::data_chunk::hex_id;
+use data_manager::descriptor::Descriptor;
+use data_manager::error::Error;
+use quantity::{counted, show_bytes};
+use serde::{Deserialize, Serialize};
+use service::{Patience, Settling, Stuck, Wanted, look};
+use std::time::Duration;
+use url::Url;
+
+/// The chunks to fetch, and how long to wait for them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Getting {
+    pub(crate) descriptors: Vec<Descriptor>,
+    pub(crate) allows_files: bool,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) patience: Duration,
+    pub(crate) give_up_after: Option<u32>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Got {
+    pub(crate) chunks: Vec<ChunkReport>,
+    /// Why some of them are not here.
+    pub(crate) failure: Option<Failure>,
+}
+
+impl Operation for Getting {
+    const NAME: &'static str = "get";
+    type Row = ();
+    type Report = Got;
+
+    fn reads_bucket(&self) -> bool {
+        self.descriptors
+            .iter()
+            .any(|descriptor| descriptor.chunk().files.values().any(|url| is_in_bucket(url)))
+    }
+
+    fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Got> {
+        let (hold, descriptors) = (&work.hold, &self.descriptors);
+        if work.wishes.is_some() && !self.allows_files {
+            expect_no_files(descriptors)?;
+        }
+        let wanted = Wanted {
+            chunks: descriptors.iter().map(|descriptor| (descriptor.id, descriptor.bytes())).collect(),
+            patience: self.give_up_after.map_or(Patience::Time(self.patience), Patience::Tries),
+        };
+        // Chunks that are already here count only if their files are still sound.
+        look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
+        if let Some(wishes) = &work.wishes {
+            let noted = wishes.add(descriptors);
+            noted.map_err(|error| Failure::io("noting what is asked for", &error))?;
+        }
+        let (settling, end) = fetch(work, wanted, self.timeout, || ask(hold, descriptors))?;
+        // Downloads stop here, and keep their parts for the next run. Only then are the staged bytes counted.
+        work.close();
+        let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
+        let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
+        let failure = conclude(&settling, end, &chunks, work.notes.is_quiet()).err();
+        Ok(Got { chunks, failure })
+    }
+}
+
+/// Returns whether credentials decide what a URL refers to.
+pub(crate) fn is_in_bucket(url: &str) -> bool {
+    has_scheme(url, &["s3", "gs", "az", "abfs", "azure"])
+}
+
+/// Reads the scheme as the hold does, which takes blanks before a URL, and capital letters.
+fn has_scheme(url: &str, schemes: &[&str]) -> bool {
+    Url::parse(url).is_ok_and(|url| schemes.contains(&url.scheme()))
+}
+
+/// Fails if a descriptor names a file of this machine. The hold of `serve` could read it, and a descriptor
+/// from elsewhere must not have it copied.
+pub(crate) fn expect_no_files(descriptors: &[Descriptor]) -> Outcome<()> {
+    let is_file = |url: &str| url.starts_with('/') || has_scheme(url, &["file"]);
+    let named =
+        descriptors.iter().find(|descriptor| descriptor.chunk().files.values().any(|url| is_file(url)));
+    named.map_or(Ok(()), |descriptor| {
+        let id = hex_id(&descriptor.id);
+        Err(Failure::usage(format!("chunk {id}: files of this machine are not read without --allow-files")))
+    })
+}
+
+fn ask(hold: &Hold, descriptors: &[Descriptor]) -> Outcome<()> {
+    // All chunks are checked before the first download begins.
+    for descriptor in descriptors {
+        hold.check_chunk(descriptor.chunk()).map_err(|error| refused(descriptor, error))?;
+    }
+    for descriptor in descriptors {
+        hold.note_dataset(descriptor.dataset.text());
+        hold.download_with(descriptor.chunk(), Priority(descriptor.priority))
+            .map_err(|error| refused(descriptor, error))?;
+    }
+    Ok(())
+}
+
+fn refused(descriptor: &Descriptor, error: Error) -> Failure {
+    let failure = Failure::from(error);
+    let id = hex_id(&descriptor.id);
+    if failure.message.contains(&id) {
+        return failure;
+    }
+    Failure { message: format!("chunk {id}: {}", failure.message), ..failure }
+}
+
+/// Fails if chunks are missing, with an exit code and a message that say why.
+fn conclude(settling: &Settling, end: End, reports: &[ChunkReport], is_quiet: bool) -> Outcome<()> {
+    // Counted from the reports, because chunks may have arrived after the last event.
+    let ready = reports.iter().filter(|report| report.state == "ready").count();
+    let all = settling.wanted_len();
+    let staged: u64 =
+        reports.iter().filter(|report| report.state != "ready").map(|report| report.bytes).sum();
+    let is = if all == 1 { "is" } else { "are" };
+    let so_far = format!("{ready} of {} {is} ready", counted(all, "chunk"));
+    let kept =
+        format!("{} of the others are kept: run the same command again to continue", show_bytes(staged));
+    let (exit, message, hint) = match end {
+        End::TimedOut if ready == all => return Ok(()),
+        End::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
+        End::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
+        End::Over(service::End::Settled) => {
+            let Some((id, reason)) = settling.given_up().first_key_value() else { return Ok(()) };
+            if !reports.iter().any(|report| report.last_failure.as_deref() == Some(NO_ROOM)) {
+                let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
+                let message = format!("{so_far}; {} could not be had", settling.given_up().len());
+                // Each failure was reported when it happened, unless the command is quiet.
+                let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
+                return Err(Failure { exit, message, hint });
+            }
+            (Exit::DiskFull, format!("no room: {so_far}"), format!("{reason}; free some space; {kept}"))
+        }
+        End::Over(service::End::Stuck(Stuck::NoRoom(reason))) => {
+            let hint = format!("free some space, or leave less of it free (--keep-free); {kept}");
+            (Exit::DiskFull, format!("no room: {reason}; {so_far}"), hint)
+        }
+        End::Over(service::End::Stuck(Stuck::DiskFailed(reason))) => {
+            (Exit::Error, format!("{reason}; {so_far}"), format!("see to the disk; {kept}"))
+        }
+        End::Over(service::End::Closed) => (Exit::Error, format!("the hold was closed: {so_far}"), kept),
+    };
+    Err(Failure::new(exit, message).hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use data_manager::descriptor::parse_descriptors;
+
+    use super::*;
+
+    #[test]
+    fn a_file_of_this_machine_is_refused_however_its_url_is_written() {
+        let named = |url: &str| {
+            let id = "01".repeat(32);
+            let text = serde_json::json!({
+                "id": format!("0x{id}"),
+                "dataset_id": "eth",
+                "block_range": { "start": 0, "end": 1 },
+                "files": { "blocks.parquet": url },
+            });
+            expect_no_files(&parse_descriptors(text.to_string().as_bytes()).unwrap())
+        };
+        for url in ["/srv/a", "file:///srv/a", "FILE:///srv/a", " file:///srv/a", "\nfile:///srv/a#size=1"] {
+            assert!(named(url).is_err(), "{url:?}");
+        }
+        assert_eq!(named("https://data.example/file:/a"), Ok(()));
+    }
+}

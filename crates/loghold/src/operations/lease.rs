@@ -1,0 +1,140 @@
+//! Takes, lists, renews and breaks leases.
+
+use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::operations::selection::{
+    FileReport, Question, Selection, lease_named, made_up_name, owner_text, wait_for_freed,
+};
+use crate::process::exit::{Failure, Outcome};
+use crate::terminal::notes::Notes;
+use data_manager::Hold;
+use data_manager::data_chunk::ChunkId;
+use data_manager::lease::{LEASE_CHUNKS_MAX, LeaseStatus};
+use quantity::{counted, milliseconds, show_bytes, show_duration};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use service::{chunks_of, look};
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// A lease. Its fields are stable.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LeaseReport {
+    pub(crate) name: String,
+    owner: String,
+    taken_unix_ms: u64,
+    pub(crate) expires_unix_ms: u64,
+    age_ms: u64,
+    ends_in_ms: u64,
+    chunks: usize,
+    held_back_chunks: u64,
+    held_back_bytes: u64,
+    damage: Option<String>,
+}
+
+impl Operation for LeaseCommand {
+    const NAME: &'static str = "lease";
+    type Row = ();
+    type Report = Vec<LeaseReport>;
+
+    fn removal(&self) -> Option<String> {
+        let LeaseCommand::Break(arguments) = self else { return None };
+        Some(format!("loghold lease break {}", arguments.names.join(" ").escape_debug()))
+    }
+
+    fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<LeaseReport>> {
+        match self {
+            LeaseCommand::Ls => Ok(hold.leases().iter().map(LeaseReport::new).collect()),
+            LeaseCommand::New(arguments) => Ok(vec![take(hold, arguments, &[])?.lease]),
+            LeaseCommand::Renew(arguments) => {
+                hold.renew(&lease_named(hold, &arguments.name)?.lease, arguments.lifetime)?;
+                Ok(vec![LeaseReport::new(&lease_named(hold, &arguments.name)?)])
+            }
+            LeaseCommand::Break(arguments) => break_all(hold, notes, arguments),
+        }
+    }
+}
+
+/// A new lease, and the files that it protects.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Taken {
+    pub(crate) lease: LeaseReport,
+    pub(crate) files: Vec<FileReport>,
+}
+
+/// Takes a lease on the chunks that have these tables, or on all chunks of the range if no table is named.
+pub(crate) fn take(hold: &Hold, arguments: &LeaseNewArguments, tables: &[String]) -> Outcome<Taken> {
+    let LeaseNewArguments { dataset, blocks, name, owner, lifetime, allow_gaps } = arguments;
+    let question = Question { dataset, blocks: Some(blocks), tables };
+    look(hold, chunks_to_lease(hold, question)?)?;
+    let mut selection = Selection::find(hold, question)?;
+    // If a range has no chunk at all, there is nothing to hold.
+    if !allow_gaps || selection.chunks.is_empty() {
+        let hint = "--allow-gaps continues with the blocks that are here";
+        let gaps = selection.expect_no_gaps(dataset);
+        gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
+    }
+    let name = name.clone().unwrap_or_else(|| made_up_name("lease"));
+    let lease = selection.lease(hold, (&name, &owner_text(owner)), *lifetime)?;
+    let Selection { files, chunks, .. } = selection;
+    drop(chunks);
+    Ok(Taken { lease: LeaseReport::new(&lease_named(hold, &lease.name)?), files })
+}
+
+/// Returns the chunks of a range. Fails if they are too many for one lease, before any of them is checked.
+fn chunks_to_lease(hold: &Hold, question: Question<'_>) -> Outcome<Vec<ChunkId>> {
+    let chunks = chunks_of(hold, question.dataset.id, question.blocks);
+    // If tables are named, chunks without them do not count. That is only known later.
+    if question.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
+        let count = chunks.len();
+        return Err(Failure::usage(format!("a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {count}")));
+    }
+    Ok(chunks)
+}
+
+fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> Outcome<Vec<LeaseReport>> {
+    let names: BTreeSet<&String> = arguments.names.iter().collect();
+    // All leases have to exist before the first one is broken.
+    let statuses = names.iter().map(|name| lease_named(hold, name)).collect::<Outcome<Vec<LeaseStatus>>>()?;
+    for status in &statuses {
+        hold.break_lease(&status.lease.name)?;
+    }
+    for status in &statuses {
+        wait_for_freed(hold, &status.lease);
+    }
+    let broken: Vec<LeaseReport> = statuses.iter().map(LeaseReport::new).collect();
+    notes.say(&format!("{} broken", counted(broken.len(), "lease")));
+    Ok(broken)
+}
+
+pub(crate) fn cells(report: &LeaseReport) -> Vec<String> {
+    let time = |ms| show_duration(Duration::from_millis(ms));
+    let (age, ends_in, owner) = match &report.damage {
+        None => (time(report.age_ms), time(report.ends_in_ms), report.owner.clone()),
+        Some(why) => ("-".to_owned(), "never".to_owned(), format!("cannot be read: {why}")),
+    };
+    let holds_back = match report.held_back_chunks {
+        0 => "-".to_owned(),
+        count => format!("{count} ({})", show_bytes(report.held_back_bytes)),
+    };
+    vec![report.name.clone(), age, ends_in, report.chunks.to_string(), holds_back, owner]
+}
+
+impl LeaseReport {
+    pub(crate) fn new(status: &LeaseStatus) -> LeaseReport {
+        let lease = &status.lease;
+        let unix_ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, milliseconds);
+        LeaseReport {
+            name: lease.name.clone(),
+            owner: lease.owner.clone(),
+            taken_unix_ms: unix_ms(lease.taken),
+            expires_unix_ms: unix_ms(lease.expires),
+            age_ms: milliseconds(status.age),
+            ends_in_ms: milliseconds(status.ends_in),
+            chunks: lease.chunks.len(),
+            held_back_chunks: status.held_back_chunks,
+            held_back_bytes: status.held_back_bytes,
+            damage: status.damage.clone(),
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! What a hold can be asked to do. A command runs an operation itself, or has the daemon run it.
+
+pub(crate) mod apply;
+pub(crate) mod assigning;
+pub(crate) mod bundle;
+pub(crate) mod context;
+pub(crate) mod fetched;
+pub(crate) mod file_list;
+pub(crate) mod files;
+pub(crate) mod find;
+pub(crate) mod get;
+pub(crate) mod join;
+pub(crate) mod lease;
+pub(crate) mod looking;
+pub(crate) mod ls;
+pub(crate) mod operation;
+pub(crate) mod owner;
+pub(crate) mod rm;
+pub(crate) mod selection;
+pub(crate) mod status;
+pub(crate) mod statuses;
+pub(crate) mod taking;
+pub(crate) mod verify;
+pub(crate) mod wait;
+pub(crate) mod why;
+pub(crate) mod wishes;

@@ -1,0 +1,145 @@
+//! `Owner`: a running `serve` that has the data directory open, and runs operations for other processes.
+//!
+//! An operation is a request through a socket in the directory, with its name as the path and its values as
+//! JSON. The answer has one line of JSON for each message and each row. The report is the last line. The
+//! operation stops if the process that asked for it ends.
+
+use crate::operations::context::Context;
+use crate::operations::operation::{Operation, Rows};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::runtime::runtime;
+use crate::terminal::asker::{Asked, Said};
+use bytes::Bytes;
+use futures_util::{AsyncBufReadExt, TryStreamExt};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::handshake;
+use hyper::header::HOST;
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+
+/// The socket's name in the first data directory. Earlier versions have another name, and another protocol.
+pub(crate) const SOCKET: &str = ".ask";
+
+const EARLIER_SOCKET: &str = ".serve";
+
+/// Variables that begin with these say where a store is, and with which account it is read.
+const OF_STORES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
+
+#[derive(Debug, Clone)]
+pub(crate) struct Owner {
+    data_dir: PathBuf,
+}
+
+impl Owner {
+    /// Returns the `serve` that has these data directories open, if there is one.
+    pub(crate) fn find(data_dirs: &[PathBuf]) -> Option<Owner> {
+        let owner = Owner { data_dir: data_dirs.first()?.clone() };
+        connect(&owner.data_dir).is_ok().then_some(owner)
+    }
+
+    /// Has `serve` run an operation.
+    pub(crate) fn ask<O: Operation>(
+        &self,
+        operation: &O,
+        context: &Context,
+        row: &mut Rows<'_, O::Row>,
+    ) -> Outcome<O::Report> {
+        let asked = Asked {
+            operation,
+            is_quiet: context.notes.is_quiet(),
+            is_verbose: context.notes.is_verbose(),
+            download_options: context.settings.download_options().map(str::to_owned).collect(),
+            store_variables: store_variables(),
+        };
+        let asked = serde_json::to_vec(&asked).map_err(|error| Failure::usage(error.to_string()))?;
+        runtime()?.block_on(async {
+            let answer = self.post(O::NAME, asked).await.map_err(|error| lost(&error))?;
+            let mut lines = answer.into_data_stream().map_err(io::Error::other).into_async_read().lines();
+            while let Some(line) = lines.try_next().await.map_err(|error| lost(&error))? {
+                match serde_json::from_str(&line).map_err(|error| of_other_version(&error))? {
+                    Said::Note(text) => context.notes.say(&text),
+                    Said::Line(text) => context.notes.tell(&text),
+                    Said::Row(value) => row(read(&value)?)?,
+                    Said::Report(value) => return read(&value),
+                    Said::Failure(failure) => return Err(failure),
+                }
+            }
+            Err(lost(&io::ErrorKind::UnexpectedEof.into()))
+        })
+    }
+
+    async fn post(&self, name: &str, body: Vec<u8>) -> io::Result<Incoming> {
+        let request = Request::post(format!("/{name}")).header(HOST, "localhost");
+        let request = request.body(Full::new(Bytes::from(body))).map_err(io::Error::other)?;
+        Ok(send(connect(&self.data_dir)?, request).await?.into_body())
+    }
+}
+
+fn read<T: serde::de::DeserializeOwned>(value: &RawValue) -> Outcome<T> {
+    serde_json::from_str(value.get()).map_err(|error| of_other_version(&error))
+}
+
+/// Sends a request through a socket. Needs a tokio runtime around it.
+pub(crate) async fn send(
+    socket: UnixStream,
+    request: Request<Full<Bytes>>,
+) -> io::Result<Response<Incoming>> {
+    socket.set_nonblocking(true)?;
+    let socket = TokioIo::new(tokio::net::UnixStream::from_std(socket)?);
+    let (mut sender, talk) = handshake(socket).await.map_err(io::Error::other)?;
+    // If the connection fails, the answer does, too.
+    tokio::spawn(async move { drop(talk.await) });
+    sender.send_request(request).await.map_err(io::Error::other)
+}
+
+/// Returns the variables of this process that say where a store is.
+pub(crate) fn store_variables() -> BTreeMap<String, String> {
+    let all = std::env::vars_os().filter_map(|(name, value)| {
+        let name = name.into_string().ok()?;
+        let counts = OF_STORES.iter().any(|prefix| name.starts_with(prefix)) && !value.is_empty();
+        counts.then(|| (name, value.to_string_lossy().into_owned()))
+    });
+    all.collect()
+}
+
+fn lost(error: &io::Error) -> Failure {
+    Failure::new(
+        Exit::Error,
+        format!("`loghold serve`, which owns the data directory, has ended or cannot be asked: {error}"),
+    )
+    .hint("run the same command again")
+}
+
+pub(crate) fn of_other_version(error: &serde_json::Error) -> Failure {
+    let what = format!("`loghold serve`, which owns the data directory, is of another version: {error}");
+    Failure::new(Exit::Error, what).hint("restart it")
+}
+
+/// Listens in a directory that this process owns. If there is a socket already, its process has ended.
+pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
+    let disk = host::Disk::open(dir)?;
+    for name in [SOCKET, EARLIER_SOCKET] {
+        host::if_there(disk.remove_file(Path::new(name)))?;
+    }
+    with_short_path(dir, |path| UnixListener::bind(path))
+}
+
+fn connect(dir: &Path) -> io::Result<UnixStream> {
+    with_short_path(dir, |path| UnixStream::connect(path))
+}
+
+/// Calls `call` with a short path to the socket. The path of a socket can have at most 107 bytes, and the
+/// directory's own path may be longer.
+fn with_short_path<T>(dir: &Path, call: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    #[expect(clippy::disallowed_methods, reason = "the directory's handle stands for its path")]
+    let directory = File::open(dir)?;
+    call(Path::new(&format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())))
+}

@@ -1,0 +1,129 @@
+//! `loghold chunk rm`: removes chunks, and reports which.
+//!
+//! A chunk that lies only partly within the given blocks stays.
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+
+use data_manager::Hold;
+use data_manager::data_chunk::ChunkId;
+use data_manager::error::ErrorKind;
+use data_manager::status::{ChunkState, ChunkStatus};
+
+use crate::args::{Blocks, RemoveArguments};
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::operations::statuses::all_statuses;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::absent::dataset_is_absent;
+use crate::reports::chunk::ChunkReport;
+use crate::reports::path::PathReport;
+use crate::terminal::notes::Notes;
+use crate::text::block_range::show_block_range;
+use quantity::counted;
+
+/// The wait ends if no chunk was removed for this long. While this process has the directory, no other one
+/// can pin chunks.
+const REMOVAL_TIME_MAX: Duration = Duration::from_mins(1);
+
+/// The most leases that are named if they hold chunks back.
+const NAMES_SHOWN_MAX: usize = 5;
+
+impl Operation for RemoveArguments {
+    const NAME: &'static str = "remove";
+    type Row = ();
+    type Report = Vec<ChunkReport>;
+
+    fn removal(&self) -> Option<String> {
+        let ids = self.ids.iter().map(|id| format!(" {id}"));
+        let dataset = self.dataset.iter().map(|dataset| format!(" --dataset {dataset}"));
+        let blocks = self.blocks.iter().map(|blocks| format!(" --blocks {}", show_block_range(blocks)));
+        Some(format!("loghold chunk rm{}", ids.chain(dataset).chain(blocks).collect::<String>()))
+    }
+
+    fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
+        let mut chosen = chosen(hold, notes, self)?;
+        chosen.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));
+        remove(hold, notes, &chosen)
+    }
+}
+
+fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Vec<ChunkStatus>> {
+    let mut statuses = all_statuses(hold);
+    let Some(dataset) = &arguments.dataset else {
+        let known = statuses.iter().map(|status| status.id).collect();
+        let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&known));
+        let ids = ids.collect::<Outcome<HashSet<ChunkId>>>()?;
+        statuses.retain(|status| ids.contains(&status.id));
+        return Ok(statuses);
+    };
+    statuses.retain(|status| status.dataset_id == dataset.id);
+    if statuses.is_empty() {
+        return Err(dataset_is_absent(hold, dataset));
+    }
+    let Some(blocks) = &arguments.blocks else { return Ok(statuses) };
+    let chosen = within(notes, statuses, blocks);
+    if chosen.is_empty() {
+        let message = format!("no chunk of {dataset} is inside blocks {}", show_block_range(blocks));
+        return Err(Failure::new(Exit::NotFound, message));
+    }
+    Ok(chosen)
+}
+
+fn remove(hold: &Hold, notes: &Notes, chosen: &[ChunkStatus]) -> Outcome<Vec<ChunkReport>> {
+    for status in chosen {
+        hold.delete_chunk(status.id);
+    }
+    let mut reports = Vec::with_capacity(chosen.len());
+    // A damaged lease may hold any chunk.
+    let leases = hold.leases();
+    let damaged: Vec<&str> =
+        leases.iter().filter(|lease| lease.damage.is_some()).map(|lease| lease.lease.name.as_str()).collect();
+    let mut held_back: BTreeSet<&str> = BTreeSet::new();
+    for status in chosen {
+        let is_leased =
+            status.state != ChunkState::Partial && (!status.leases.is_empty() || !damaged.is_empty());
+        if is_leased {
+            held_back.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
+        } else {
+            wait_gone(hold, status.id)?;
+        }
+        reports.push(ChunkReport {
+            state: if is_leased { "retired" } else { "removed" }.into(),
+            is_wanted: false,
+            path: PathReport::default(),
+            ..ChunkReport::new(status)
+        });
+    }
+    if !held_back.is_empty() {
+        let names = held_back.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
+        notes.say(&format!(
+            "leased chunks are hidden, and their files go when these leases end: {names} (`loghold lease ls`)"
+        ));
+    }
+    Ok(reports)
+}
+
+/// Waits until a chunk is removed, as long as others are being removed before it.
+fn wait_gone(hold: &Hold, id: ChunkId) -> Outcome<()> {
+    loop {
+        let removed = hold.totals().removed;
+        match hold.wait_gone(id, REMOVAL_TIME_MAX) {
+            Err(error) if error.kind() == ErrorKind::TimedOut && hold.totals().removed > removed => {}
+            ended => return Ok(ended?),
+        }
+    }
+}
+
+/// Returns the chunks that lie within the given blocks. Reports how many others lie only partly within them.
+fn within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> Vec<ChunkStatus> {
+    let touching = statuses
+        .into_iter()
+        .filter(|status| status.block_range.start < blocks.end && blocks.start < status.block_range.end);
+    let (inside, beyond): (Vec<_>, Vec<_>) = touching
+        .partition(|status| blocks.start <= status.block_range.start && status.block_range.end <= blocks.end);
+    if !beyond.is_empty() {
+        let stay = if beyond.len() == 1 { "stays: it reaches" } else { "stay: they reach" };
+        notes.say(&format!("{} {stay} beyond the given blocks", counted(beyond.len(), "chunk")));
+    }
+    inside
+}

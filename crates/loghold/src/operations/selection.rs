@@ -1,0 +1,190 @@
+//! `Selection`: the files that contain a range of blocks, pinned, with a report on each for people and
+//! engines.
+
+use std::time::Duration;
+
+use data_manager::data_chunk::hex_id;
+use data_manager::lease::{LEASE_OWNER_BYTES_MAX, Lease, LeaseStatus};
+use data_manager::status::{ChunkState, ChunkStatus};
+use data_manager::{ChunkRef, Hold};
+use host::Clock;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::reports::absent::dataset_is_absent;
+use crate::reports::chunk::BlocksReport;
+use crate::reports::path::PathReport;
+use crate::text::block_range::show_block_ranges;
+use data_manager::dataset::Dataset;
+use data_manager::suggestion::nearest;
+
+/// What to select.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Question<'a> {
+    pub(crate) dataset: &'a Dataset,
+    /// All blocks if `None`.
+    pub(crate) blocks: Option<&'a std::ops::Range<u64>>,
+    /// All tables if empty.
+    pub(crate) tables: &'a [String],
+}
+
+/// A file of a chunk. Its fields are stable.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct FileReport {
+    #[serde(flatten)]
+    pub(crate) path: PathReport,
+    pub(crate) name: String,
+    pub(crate) chunk: String,
+    pub(crate) block_range: BlocksReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lease: Option<String>,
+}
+
+/// The files, and pins on their chunks.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    pub(crate) files: Vec<FileReport>,
+    pub(crate) chunks: Vec<ChunkRef>,
+    pub(crate) gaps: Vec<std::ops::Range<u64>>,
+}
+
+impl Selection {
+    /// Finds the files, and pins their chunks. Fails if there is nothing of the dataset, or of the tables.
+    pub(crate) fn find(hold: &Hold, question: Question<'_>) -> Outcome<Selection> {
+        let Question { dataset, blocks, tables } = question;
+        let view = hold.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
+        if view.chunks.is_empty() && hold.coverage(dataset.id).is_empty() {
+            return Err(dataset_is_absent(hold, dataset));
+        }
+        hold.note_dataset(dataset.text());
+        let mut selection = Selection { files: Vec::new(), chunks: Vec::new(), gaps: Vec::new() };
+        let mut other_names = Vec::new();
+        for chunk in view.chunks {
+            let files_before = selection.files.len();
+            for name in chunk.file_names() {
+                if is_of_table(name, tables) {
+                    selection.files.push(report(&chunk, name));
+                } else {
+                    other_names.push(name.to_string());
+                }
+            }
+            if selection.files.len() > files_before {
+                selection.chunks.push(chunk);
+            }
+        }
+        if selection.files.is_empty() && !other_names.is_empty() {
+            return Err(table_is_absent(tables, other_names));
+        }
+        if blocks.is_some() {
+            selection.gaps = view.gaps;
+        }
+        Ok(selection)
+    }
+
+    /// Fails if some blocks of the range are missing.
+    pub(crate) fn expect_no_gaps(&self, dataset: &Dataset) -> Outcome<()> {
+        if self.gaps.is_empty() {
+            return Ok(());
+        }
+        let shown = show_block_ranges(&self.gaps);
+        Err(Failure::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
+    }
+
+    /// Takes a lease on the chunks, and adds its name to the files.
+    pub(crate) fn lease(
+        &mut self,
+        hold: &Hold,
+        (name, owner): (&str, &str),
+        lifetime: Duration,
+    ) -> Outcome<Lease> {
+        let lease = hold.lease(name, owner, &self.chunks, lifetime)?;
+        for file in &mut self.files {
+            file.lease = Some(lease.name.clone());
+        }
+        Ok(lease)
+    }
+}
+
+/// Waits until the chunks that only this lease kept are removed, so that the next command does not see them.
+/// Does not wait for long.
+pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
+    const REMOVAL_TIME_MAX: Duration = Duration::from_secs(10);
+    let is_freed = |status: &ChunkStatus| {
+        status.state != ChunkState::Ready && !status.is_wanted && status.leases.is_empty()
+    };
+    for id in lease.chunks.iter() {
+        if hold.status(*id).is_some_and(|status| is_freed(&status))
+            && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
+        {
+            // The next start removes the rest.
+            return;
+        }
+    }
+}
+
+/// Returns a name that no other process makes up.
+pub(crate) fn made_up_name(purpose: &str) -> String {
+    let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    format!("{purpose}-{}-{:x}", std::process::id(), since.as_millis())
+}
+
+/// Returns the owner of a lease as text, without control characters, and cut to the allowed length.
+pub(crate) fn owner_text(text: &str) -> String {
+    let mut owner = text.replace(char::is_control, " ");
+    owner.truncate(owner.floor_char_boundary(LEASE_OWNER_BYTES_MAX));
+    owner
+}
+
+/// Returns the lease with this name.
+pub(crate) fn lease_named(hold: &Hold, name: &str) -> Outcome<LeaseStatus> {
+    let statuses = hold.leases();
+    let names: Vec<String> = statuses.iter().map(|status| status.lease.name.clone()).collect();
+    statuses.into_iter().find(|status| status.lease.name == name).ok_or_else(|| {
+        let known: Vec<&str> = names.iter().map(String::as_str).collect();
+        let failure = Failure::new(Exit::NotFound, format!("there is no lease named {name:?}"));
+        match nearest(name, &known) {
+            Some(near) => failure.hint(format!("did you mean {near:?}?")),
+            None => failure.hint("`loghold lease ls` lists the leases"),
+        }
+    })
+}
+
+fn report(chunk: &ChunkRef, name: &str) -> FileReport {
+    FileReport {
+        path: PathReport::new(&chunk.path().join(name)),
+        name: name.to_string(),
+        chunk: hex_id(&chunk.id()),
+        block_range: BlocksReport::from(&chunk.block_range()),
+        lease: None,
+    }
+}
+
+fn is_of_table(name: &str, tables: &[String]) -> bool {
+    tables.is_empty()
+        || tables.iter().any(|table| name == table || name.strip_suffix(".parquet") == Some(table))
+}
+
+fn table_is_absent(tables: &[String], mut names: Vec<String>) -> Failure {
+    names.sort();
+    names.dedup();
+    let known: Vec<&str> = names.iter().map(|name| name.strip_suffix(".parquet").unwrap_or(name)).collect();
+    let failure =
+        Failure::new(Exit::NotFound, format!("no chunk has a file of the table {}", tables.join(" or ")));
+    match tables.first().and_then(|table| nearest(table, &known)) {
+        Some(near) => failure.hint(format!("did you mean {near:?}?")),
+        None => failure.hint(format!("tables here: {}", known.join(", "))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_is_cut_at_a_letter_and_cannot_steer_the_terminal() {
+        assert_eq!(owner_text("a\u{1b}[31m\nb"), "a [31m b");
+        let long = owner_text(&"é".repeat(300));
+        assert_eq!(long.len(), LEASE_OWNER_BYTES_MAX);
+    }
+}

@@ -1,0 +1,167 @@
+//! The report on the state of a hold, for people and for programs.
+
+use data_manager::Hold;
+use data_manager::data_chunk::hex_id;
+use data_manager::status::{ChunkState, ChunkStatus, DataDirStatus, SourceStatus, Totals};
+use quantity::milliseconds;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::health::Health;
+use crate::health::trouble::Trouble;
+use crate::reports::chunk::{BlocksReport, ChunkReport, order};
+use crate::reports::path::PathReport;
+
+/// The most rows in a list. The counts beside a list include all rows.
+const ROWS_MAX: usize = 1000;
+
+/// The state of the chunks, disks and sources. Later versions may add fields, and keep the meaning of these.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct StatusReport {
+    pub(crate) is_well: bool,
+    pub(crate) troubles: Vec<Trouble>,
+    pub(crate) chunks: Counts,
+    pub(crate) data_dirs: Vec<DataDirReport>,
+    pub(crate) datasets: Vec<BlocksHere>,
+    /// The first chunks that are wanted, but not here, in the order of dataset and block.
+    pub(crate) missing: Vec<ChunkReport>,
+    pub(crate) missing_chunks: usize,
+    pub(crate) sources: Vec<SourceReport>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Counts {
+    pub(crate) ready: u64,
+    pub(crate) ready_bytes: u64,
+    pub(crate) queued: u64,
+    pub(crate) staging: u64,
+    pub(crate) failed: u64,
+    pub(crate) away: u64,
+    pub(crate) retired: u64,
+    pub(crate) removing: u64,
+    /// Chunks of which an earlier download has left parts, and the bytes that have arrived of them.
+    #[serde(default)]
+    pub(crate) partial: u64,
+    #[serde(default)]
+    pub(crate) partial_bytes: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct DataDirReport {
+    #[serde(flatten)]
+    pub(crate) path: PathReport,
+    pub(crate) ready_bytes: u64,
+    pub(crate) staged_bytes: u64,
+    pub(crate) free_bytes: u64,
+    /// Why downloads into it are paused, if they are.
+    pub(crate) paused: Option<String>,
+    pub(crate) until_restart: bool,
+}
+
+/// The blocks of a dataset that can be read.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct BlocksHere {
+    pub(crate) dataset_id: String,
+    pub(crate) dataset_name: Option<String>,
+    /// The first ranges of blocks.
+    pub(crate) blocks: Vec<BlocksReport>,
+    /// The number of all ranges.
+    pub(crate) ranges: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SourceReport {
+    source: String,
+    successes: u64,
+    failures: u64,
+    last_error: Option<String>,
+    /// How long no more requests are sent to it, after failures.
+    closed_for_ms: Option<u64>,
+    connections: u32,
+    answered_ago_ms: Option<u64>,
+}
+
+impl StatusReport {
+    pub(crate) fn of(hold: &Hold, health: &Health) -> StatusReport {
+        let (totals, data_dirs, sources) = (hold.totals(), hold.data_dirs(), hold.sources());
+        let troubles = health.troubles(hold);
+        let mut missing: Vec<ChunkStatus> = hold.statuses_unready();
+        missing.retain(is_missing);
+        missing.sort_by_key(order);
+        StatusReport {
+            is_well: troubles.is_empty(),
+            troubles,
+            chunks: Counts::of(&totals, &hold.partial_chunks()),
+            data_dirs: data_dirs.iter().map(DataDirReport::of).collect(),
+            datasets: hold.datasets().iter().map(|id| BlocksHere::of(hold, id)).collect(),
+            missing_chunks: missing.len(),
+            missing: missing.iter().take(ROWS_MAX).map(ChunkReport::new).collect(),
+            sources: sources.into_iter().map(SourceReport::of).collect(),
+        }
+    }
+}
+
+/// Returns whether a chunk should be readable, but is not. If its files are away, it was wanted when it
+/// arrived.
+pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
+    status.is_wanted || status.state == ChunkState::Away
+}
+
+impl Counts {
+    fn of(totals: &Totals, partial: &[ChunkStatus]) -> Counts {
+        let Totals { ready, ready_bytes, queued, staging, failed, away, retired, removing, .. } = *totals;
+        let partial_bytes = partial.iter().map(|status| status.bytes_done).fold(0, u64::saturating_add);
+        let partial = partial.len() as u64;
+        Counts {
+            ready,
+            ready_bytes,
+            queued,
+            staging,
+            failed,
+            away,
+            retired,
+            removing,
+            partial,
+            partial_bytes,
+        }
+    }
+}
+
+impl DataDirReport {
+    fn of(status: &DataDirStatus) -> DataDirReport {
+        DataDirReport {
+            path: PathReport::new(&status.path),
+            ready_bytes: status.ready_bytes,
+            staged_bytes: status.staged_bytes,
+            free_bytes: status.free_bytes,
+            paused: status.paused.clone(),
+            until_restart: status.until_restart,
+        }
+    }
+}
+
+impl BlocksHere {
+    pub(crate) fn of(hold: &Hold, dataset: &[u8; 32]) -> BlocksHere {
+        let ranges = hold.coverage(*dataset);
+        BlocksHere {
+            dataset_id: hex_id(dataset),
+            dataset_name: hold.dataset_name(*dataset),
+            blocks: ranges.iter().take(ROWS_MAX).map(BlocksReport::from).collect(),
+            ranges: ranges.len(),
+        }
+    }
+}
+
+impl SourceReport {
+    fn of(status: SourceStatus) -> SourceReport {
+        SourceReport {
+            source: status.source,
+            successes: status.successes,
+            failures: status.failures,
+            last_error: status.last_error,
+            closed_for_ms: status.closed_for.map(milliseconds),
+            connections: status.connections,
+            answered_ago_ms: status.answered_ago.map(milliseconds),
+        }
+    }
+}

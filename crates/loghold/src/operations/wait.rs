@@ -1,0 +1,79 @@
+//! `loghold chunk wait`: waits until all blocks of a range can be read.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use data_manager::Hold;
+use data_manager::data_chunk::ChunkId;
+use data_manager::status::{ChunkState, ChunkStatus};
+use service::{PATIENCE, Patience, Wanted, chunks_of, look};
+
+use crate::args::WaitArguments;
+use crate::operations::fetched::{End, fetch};
+use crate::operations::operation::{Operation, Rows, Work};
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::text::block_range::{show_block_range, show_block_ranges};
+use quantity::counted;
+
+impl Operation for WaitArguments {
+    const NAME: &'static str = "wait";
+    type Row = ();
+    type Report = ();
+
+    fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<()> {
+        let (hold, dataset, blocks) = (&work.hold, &self.dataset, &self.blocks);
+        look(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
+        let gaps = hold.find_range(dataset.id, blocks.clone()).gaps;
+        let coming = coming(hold, self, &gaps);
+        let is_coming = |gap: &Range<u64>| coming.iter().any(|status| overlap(&status.block_range, gap));
+        let nobody_fetches: Vec<_> = gaps.into_iter().filter(|gap| !is_coming(gap)).collect();
+        if !nobody_fetches.is_empty() {
+            let shown = show_block_ranges(&nobody_fetches);
+            let message = format!("blocks {shown} of {dataset} are not here, and nothing downloads them");
+            return Err(Failure::new(Exit::Incomplete, message).hint("fetch them with `loghold chunk get`"));
+        }
+        wait_for(work, self, coming)?;
+        let view = hold.find_range(dataset.id, blocks.clone());
+        let (range, chunks) = (show_block_range(blocks), counted(view.chunks.len(), "chunk"));
+        work.notes.say(&format!("blocks {range} of {dataset} are here, in {chunks}"));
+        Ok(())
+    }
+}
+
+/// Returns the chunks that are being fetched and contain missing blocks.
+fn coming(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<ChunkStatus> {
+    let mut statuses = hold.statuses();
+    statuses.retain(|status| {
+        status.dataset_id == arguments.dataset.id
+            && status.is_wanted
+            && status.state != ChunkState::Ready
+            && gaps.iter().any(|gap| overlap(&status.block_range, gap))
+    });
+    statuses
+}
+
+/// Waits until these chunks are ready or given up. Fails if blocks are still missing then.
+fn wait_for(work: &Work, arguments: &WaitArguments, coming: Vec<ChunkStatus>) -> Outcome<()> {
+    let chunks: HashMap<ChunkId, Option<u64>> =
+        coming.into_iter().map(|status| (status.id, status.bytes_total)).collect();
+    let wanted = Wanted { chunks, patience: Patience::Time(PATIENCE) };
+    let (settling, end) = fetch(work, wanted, arguments.timeout, || Ok(()))?;
+    let gaps = work.hold.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    let missing = format!("blocks {} of {} are not here", show_block_ranges(&gaps), arguments.dataset);
+    let failure = match end {
+        End::Stopped(exit) => Failure::new(exit, format!("stopped: {missing}")),
+        End::TimedOut => Failure::new(Exit::TimedOut, format!("timed out: {missing}")),
+        End::Over(_) => Failure::new(Exit::Incomplete, missing),
+    };
+    Err(match settling.given_up().first_key_value() {
+        Some((_, reason)) => failure.hint(reason.as_str()),
+        None => failure,
+    })
+}
+
+fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
+    one.start < other.end && other.start < one.end
+}

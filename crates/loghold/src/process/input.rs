@@ -1,0 +1,90 @@
+//! Reads input that the user names: a whole file, or all of stdin.
+//!
+//! Input that is too long is refused before it fills the memory.
+
+use std::io::{self, Read};
+use std::path::Path;
+
+use host::{Disk, if_there};
+
+use crate::process::exit::{Failure, Outcome};
+
+/// Reads a file, or stdin if the path is `-`.
+pub(crate) fn read_input(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
+    let shown = shown(path);
+    let bytes = if path.as_os_str() == "-" {
+        read_bounded(io::stdin().lock(), bytes_max)
+    } else {
+        open(path).and_then(|file| read_file(file, bytes_max))
+    };
+    let bytes = bytes.map_err(|error| Failure::io(format!("reading {shown}"), &error))?;
+    bytes.ok_or_else(|| Failure::usage(format!("{shown} is longer than {} MiB", bytes_max >> 20)))
+}
+
+/// Reads a text like [`read_input`], and converts it to UTF-8 if an editor has saved it in another way.
+pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
+    read_input(path, bytes_max).map(as_utf8)
+}
+
+/// Reads a file of a disk, up to `bytes_max` bytes. Returns `None` if it does not exist.
+pub(crate) fn read_if_there(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+    if_there(disk.open_file(path))?.map(|file| file.read_all(bytes_max as u64)).transpose()
+}
+
+/// Removes the byte order mark that Windows and spreadsheets put before a text, and converts UTF-16 to UTF-8.
+pub(crate) fn as_utf8(bytes: Vec<u8>) -> Vec<u8> {
+    let units = |read: fn([u8; 2]) -> u16, rest: &[u8]| -> Option<String> {
+        let (pairs, []) = rest.as_chunks::<2>() else { return None };
+        char::decode_utf16(pairs.iter().map(|pair| read(*pair))).collect::<Result<String, _>>().ok()
+    };
+    let text = match bytes.as_slice() {
+        [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
+        [0xff, 0xfe, rest @ ..] => units(u16::from_le_bytes, rest),
+        [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
+        _ => None,
+    };
+    text.map_or(bytes, String::into_bytes)
+}
+
+/// Returns the name of a path for messages.
+pub(crate) fn shown(path: &Path) -> String {
+    if path.as_os_str() == "-" { "stdin".to_string() } else { path.display().to_string() }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the user's own file is no part of the hold's disk")]
+pub(crate) fn open(path: &Path) -> io::Result<std::fs::File> {
+    std::fs::File::open(path)
+}
+
+/// Returns `None` if the file is longer than allowed. For a plain file, this is known before it is read.
+fn read_file(file: std::fs::File, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+    let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+    if len > bytes_max { Ok(None) } else { read_bounded(file, bytes_max) }
+}
+
+/// Returns `None` if there are more bytes than allowed.
+fn read_bounded(reader: impl Read, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
+    reader.take(limit).read_to_end(&mut bytes)?;
+    Ok((bytes.len() <= bytes_max).then_some(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_the_same_however_it_was_saved() {
+        let text = "{\"a\": \"é😀\"}";
+        let marked = [b"\xef\xbb\xbf", text.as_bytes()].concat();
+        let little = [vec![0xff, 0xfe], text.encode_utf16().flat_map(u16::to_le_bytes).collect()].concat();
+        let big = [vec![0xfe, 0xff], text.encode_utf16().flat_map(u16::to_be_bytes).collect()].concat();
+        for saved in [text.as_bytes().to_vec(), marked, little, big] {
+            assert_eq!(as_utf8(saved), text.as_bytes());
+        }
+        // Bytes that only begin like UTF-16 stay as they are.
+        assert_eq!(as_utf8(vec![0xff, 0xfe, 0]), [0xff, 0xfe, 0]);
+        assert_eq!(as_utf8(vec![0xff, 0xfe, 0, 0xd8]), [0xff, 0xfe, 0, 0xd8]);
+    }
+}

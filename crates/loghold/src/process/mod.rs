@@ -1,0 +1,11 @@
+//! What every part of the program needs of its process: exit codes, signals, threads and input.
+
+pub(crate) mod exit;
+pub(crate) mod input;
+pub(crate) mod runtime;
+pub(crate) mod sealing_failure;
+pub(crate) mod secrets;
+pub(crate) mod size_limit;
+pub(crate) mod stop;
+pub(crate) mod stop_signal;
+pub(crate) mod store_dir;

@@ -1,0 +1,149 @@
+//! The report on a chunk: one shape for all JSON output, and the words for its state.
+
+use std::borrow::Cow;
+
+use data_manager::data_chunk::hex_id;
+use data_manager::status::{ChunkState, ChunkStatus, FailureKind};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::args::OutputFormat;
+use crate::process::exit::{Exit, Outcome};
+use crate::reports::path::PathReport;
+use crate::terminal::output::print_rows;
+use crate::text::block_range::show_block_range;
+use crate::text::id_prefix::short_id;
+use quantity::{milliseconds, show_bytes};
+
+/// A range of blocks, without `end`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct BlocksReport {
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+}
+
+impl BlocksReport {
+    pub(crate) fn range(&self) -> std::ops::Range<u64> {
+        self.start..self.end
+    }
+}
+
+impl From<&std::ops::Range<u64>> for BlocksReport {
+    fn from(range: &std::ops::Range<u64>) -> BlocksReport {
+        BlocksReport { start: range.start, end: range.end }
+    }
+}
+
+/// The state of a chunk. Later versions may add fields, and keep the meaning of these.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ChunkReport {
+    pub(crate) id: String,
+    pub(crate) dataset_id: String,
+    /// The name of the dataset, if it is known.
+    pub(crate) dataset_name: Option<String>,
+    pub(crate) block_range: BlocksReport,
+    pub(crate) state: Cow<'static, str>,
+    pub(crate) is_wanted: bool,
+    pub(crate) bytes: u64,
+    pub(crate) bytes_total: Option<u64>,
+    pub(crate) priority: i32,
+    pub(crate) failed_tries: u32,
+    pub(crate) last_error: Option<String>,
+    pub(crate) last_failure: Option<Cow<'static, str>>,
+    pub(crate) next_try_ms: Option<u64>,
+    pub(crate) source: Option<String>,
+    pub(crate) pins: usize,
+    pub(crate) pinned_for_ms: Option<u64>,
+    #[serde(flatten)]
+    pub(crate) path: PathReport,
+    /// The names of the leases that protect it.
+    pub(crate) leases: Vec<String>,
+}
+
+impl ChunkReport {
+    pub(crate) fn new(status: &ChunkStatus) -> ChunkReport {
+        ChunkReport {
+            id: hex_id(&status.id),
+            dataset_id: hex_id(&status.dataset_id),
+            dataset_name: status.dataset_name.clone(),
+            block_range: BlocksReport::from(&status.block_range),
+            state: state_word(status.state).into(),
+            is_wanted: status.is_wanted,
+            bytes: status.bytes_done,
+            bytes_total: status.bytes_total,
+            priority: status.priority.0,
+            failed_tries: status.attempts,
+            last_error: status.last_error.clone(),
+            last_failure: status.last_failure.map(|kind| failure_word(kind).into()),
+            next_try_ms: status.next_try_in.map(milliseconds),
+            source: status.source.clone(),
+            pins: status.pins,
+            pinned_for_ms: status.pinned_for.map(milliseconds),
+            path: status.path.as_deref().map(PathReport::new).unwrap_or_default(),
+            leases: status.leases.clone(),
+        }
+    }
+}
+
+pub(crate) fn is_here(status: &ChunkStatus) -> bool {
+    status.state != ChunkState::Away
+}
+
+/// Returns the position of a chunk in lists.
+pub(crate) fn order(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
+    (status.dataset_id, status.block_range.start, status.block_range.end, status.id)
+}
+
+pub(crate) fn print_chunks(format: OutputFormat, reports: &[ChunkReport]) -> Outcome<Exit> {
+    print_rows(format, &["CHUNK", "DATASET", "BLOCKS", "STATE", "SIZE", "ERROR"], reports, cells)
+}
+
+fn cells(report: &ChunkReport) -> Vec<String> {
+    let short =
+        |id: &str| data_manager::data_chunk::parse_hex_id(id).map_or_else(String::new, |id| short_id(&id));
+    let size = match report.bytes_total {
+        Some(total) if total != report.bytes => {
+            format!("{} of {}", show_bytes(report.bytes), show_bytes(total))
+        }
+        _ => show_bytes(report.bytes),
+    };
+    vec![
+        short(&report.id),
+        report.dataset_name.clone().unwrap_or_else(|| short(&report.dataset_id)),
+        show_block_range(&report.block_range.range()),
+        report.state.to_string(),
+        size,
+        report.last_error.clone().unwrap_or_default(),
+    ]
+}
+
+/// Returns the word for a state, as [`StateName`](crate::args::StateName) reads it.
+pub(crate) fn state_word(state: ChunkState) -> &'static str {
+    match state {
+        ChunkState::Queued => "queued",
+        ChunkState::Failed => "failed",
+        ChunkState::Staging => "staging",
+        ChunkState::Ready => "ready",
+        ChunkState::Retired => "retired",
+        ChunkState::Removing => "removing",
+        ChunkState::Away => "away",
+        ChunkState::Partial => "partial",
+        _ => "unknown",
+    }
+}
+
+/// Returns the word for a kind of failure in JSON.
+fn failure_word(kind: FailureKind) -> &'static str {
+    match kind {
+        FailureKind::Missing => "missing",
+        FailureKind::Refused => "refused",
+        FailureKind::Damaged => "damaged",
+        FailureKind::NoRoom => NO_ROOM,
+        FailureKind::Disk => "disk",
+        FailureKind::Panicked => "panic",
+        _ => "source",
+    }
+}
+
+/// The failure of a chunk that found no room.
+pub(crate) const NO_ROOM: &str = "no_room";

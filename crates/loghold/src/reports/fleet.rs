@@ -1,0 +1,151 @@
+//! `FleetReport`: the last plan of a fleet, and what its workers report.
+
+use crate::process::exit::Outcome;
+use fleet::{Beat, Board, Outlook, Patience, Plan, Seat, Sign, State, copies_missing};
+use host::Clock;
+use quantity::milliseconds;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The last plan of a fleet, and the state of its workers. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct FleetReport {
+    /// The number of the last plan; 0 if there is none yet.
+    pub(crate) plan: u64,
+    /// Copies of chunks that are missing because no worker has room for them.
+    pub(crate) copies_short: u64,
+    /// Copies of chunks that no reachable worker has. This includes `copies_short`.
+    pub(crate) copies_missing: u64,
+    /// Copies in the same rack as another copy of their chunk, although there are more racks. Counted by the
+    /// planner when it last looked.
+    pub(crate) copies_sharing: u64,
+    /// The planner that looked last; null if none has reported yet.
+    pub(crate) planner: Option<PlannerReport>,
+    pub(crate) workers: Vec<WorkerReport>,
+}
+
+/// A planner of the fleet. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PlannerReport {
+    pub(crate) last_look_ms: u64,
+    /// Whether it has missed so many looks that it counts as stopped.
+    pub(crate) is_stopped: bool,
+    /// Whether it changes nothing because too many workers are silent.
+    pub(crate) is_frozen: bool,
+}
+
+/// A worker of the fleet. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct WorkerReport {
+    pub(crate) name: String,
+    /// `here`, `silent`, `paused` for maintenance, `leaving`, `lost`, or `new` before its first plan.
+    pub(crate) state: &'static str,
+    /// The number of chunks that it should have.
+    pub(crate) chunks: u64,
+    /// How many of them are missing.
+    pub(crate) chunks_missing: u64,
+    /// The number of the plan that it follows.
+    pub(crate) plan: u64,
+    pub(crate) capacity: u64,
+    /// The time since its last sign of life, by the clock of the store.
+    pub(crate) last_sign_ms: u64,
+    /// Bytes of the chunks that it has.
+    pub(crate) stored_bytes: u64,
+    /// How many more bytes fit on its disks; null if the worker runs an earlier version.
+    pub(crate) free_bytes: Option<u64>,
+    /// Codes of its problems. `stalled` means that it receives none of the chunks that it should fetch.
+    pub(crate) conditions: Vec<String>,
+    pub(crate) rack: Option<String>,
+    pub(crate) address: Option<String>,
+}
+
+/// The last plan, and the signs of life of workers and planners.
+pub(crate) struct Known {
+    pub(crate) board: Board,
+    pub(crate) plan: Plan,
+    pub(crate) signs: BTreeMap<String, Sign>,
+    /// What the planner that looked last has found, if one has reported yet.
+    outlook: Option<Outlook>,
+    /// The age of a worker's last sign from which on it counts as silent.
+    silent_after: Duration,
+}
+
+pub(crate) fn known(board: Board) -> Outcome<Known> {
+    let now = Clock::system().wall();
+    let signs = board.signs(now)?.into_iter().map(|sign| (sign.beat.name.clone(), sign)).collect();
+    let plan = board.newer_plan(0)?.unwrap_or_else(|| Plan { version: 1, ..Plan::default() });
+    let outlook = match board.survey()? {
+        Some(survey) => Some(Outlook::of(survey, board.survey_age(now)?)),
+        None => None,
+    };
+    let silent_after = outlook.as_ref().map(|outlook| Duration::from_millis(outlook.survey.silent_after_ms));
+    let silent_after = silent_after.unwrap_or(Patience::default().silent);
+    Ok(Known { board, plan, signs, outlook, silent_after })
+}
+
+impl Known {
+    /// Returns the codes of what needs care at a worker. Most come from the worker itself. `stalled` means
+    /// that it receives nothing.
+    pub(crate) fn conditions(&self, beat: &Beat) -> Vec<String> {
+        let is_stalled = self.outlook.iter().any(|outlook| outlook.survey.stalled.contains(&beat.name));
+        beat.conditions.iter().cloned().chain(is_stalled.then(|| "stalled".to_owned())).collect()
+    }
+
+    pub(crate) fn is_silent(&self, sign: &Sign) -> bool {
+        sign.age >= self.silent_after
+    }
+
+    /// Returns the state of a worker. If the planner has stopped, the plan is old, but the worker's signs of
+    /// life are not.
+    pub(crate) fn state(&self, sign: &Sign, seat: Option<&Seat>) -> &'static str {
+        match (seat.map(|seat| seat.state), self.is_silent(sign)) {
+            (Some(State::Leaving), _) => "leaving",
+            (Some(State::Here | State::Silent), _) if seat.is_some_and(|seat| seat.is_paused) => "paused",
+            (Some(State::Lost), true) => "lost",
+            (_, true) => "silent",
+            (None, false) => "new",
+            (Some(_), false) => "here",
+        }
+    }
+}
+
+/// Returns the report on a fleet.
+pub(crate) fn report(board: &Board) -> Outcome<FleetReport> {
+    let known = known(board.clone())?;
+    let (plan, mut rows) = (&known.plan, Vec::new());
+    let shares = known.board.shares(plan)?;
+    for sign in known.signs.values() {
+        let beat = &sign.beat;
+        let seat = plan.workers.iter().zip(&shares).find(|(seat, _)| seat.name == beat.name);
+        rows.push(WorkerReport {
+            name: beat.name.clone(),
+            state: known.state(sign, seat.map(|(seat, _)| seat)),
+            chunks: seat.map_or(0, |(_, share)| share.len()),
+            chunks_missing: seat.map_or(0, |(_, share)| share.missing_at(beat, &plan.stores)),
+            plan: beat.plan,
+            capacity: beat.capacity,
+            last_sign_ms: milliseconds(sign.age),
+            stored_bytes: beat.stored,
+            free_bytes: beat.free,
+            conditions: known.conditions(beat),
+            rack: beat.rack.clone(),
+            address: beat.address.clone(),
+        });
+    }
+    let present = known.signs.values().filter(|sign| !known.is_silent(sign)).map(|sign| &sign.beat);
+    let missing = copies_missing(&plan.stores, &shares, &present.collect::<Vec<_>>());
+    Ok(FleetReport {
+        plan: plan.number,
+        copies_short: plan.short,
+        copies_missing: plan.short + missing,
+        copies_sharing: known.outlook.as_ref().map_or(0, |outlook| outlook.survey.copies_sharing),
+        planner: known.outlook.as_ref().map(|outlook| PlannerReport {
+            last_look_ms: milliseconds(outlook.quiet_for),
+            is_stopped: outlook.is_stopped(),
+            is_frozen: outlook.survey.is_frozen,
+        }),
+        workers: rows,
+    })
+}

@@ -1,0 +1,93 @@
+//! What `serve` and the commands that ask it about a log both have to know.
+
+use std::borrow::Cow;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::process::exit::{Exit, Failure};
+
+/// Records, each after its length: 4 bytes, little-endian.
+pub(crate) const FRAMES: &str = "application/x-loghold-records";
+
+/// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
+/// code, it is [`Exit::Error`].
+pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 30] = [
+    ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
+    ("no_token", 401, None, "A valid token is required"),
+    ("no_scope", 403, None, "The token does not allow this"),
+    ("other_host", 403, None, "The request was meant for another host"),
+    ("other_origin", 403, None, "The request comes from a web page of another address"),
+    ("too_many_streams", 403, None, "The server makes no more streams"),
+    ("not_found", 404, Some(Exit::NotFound), "Not found"),
+    ("no_log", 404, None, "This server has no log"),
+    ("no_stream", 404, Some(Exit::NotFound), "There is no such stream"),
+    ("no_fleet", 404, None, "This server is not part of a fleet"),
+    ("no_method", 405, None, "The path does not support this method"),
+    ("too_slow", 408, None, "The request did not arrive in time"),
+    ("conflict", 409, None, "The log is not in the expected state"),
+    ("name_taken", 409, None, "Another stream has the table of this name"),
+    ("incomplete", 409, Some(Exit::Incomplete), "A part of the data is not here"),
+    ("locked", 409, Some(Exit::Locked), "Another process uses the data"),
+    ("not_seen", 409, None, "A consumer has not seen all of the records"),
+    ("sealed", 409, None, "The records are sealed into a store"),
+    ("rolled_back", 410, None, "Records were rolled back, and others took their place"),
+    ("trimmed", 410, None, "The records were removed from the beginning of the log"),
+    ("too_large", 413, None, "The request or a record is too large"),
+    ("unsupported", 415, None, "The encoding of the body is not supported"),
+    ("key_reused", 422, None, "Another append has used this key"),
+    ("corrupt", 500, Some(Exit::Corrupt), "Damage was found, and could not be repaired"),
+    ("error", 500, None, "The operation failed"),
+    ("source_fails", 502, Some(Exit::SourceFails), "A source or a store failed"),
+    ("busy", 503, None, "The server is busy: try again"),
+    ("too_many", 503, None, "Too many long answers are open"),
+    ("timed_out", 504, Some(Exit::TimedOut), "The operation took too long"),
+    ("disk_full", 507, Some(Exit::DiskFull), "The disk is full"),
+];
+
+/// The result of an append.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Appended {
+    pub(crate) first: Option<u64>,
+    pub(crate) records: u64,
+    pub(crate) durability: Cow<'static, str>,
+}
+
+impl From<streams::Appended> for Appended {
+    fn from(streams::Appended { first, records, reached }: streams::Appended) -> Appended {
+        Appended { first: first.map(rtrans::TransId::get), records, durability: reached.name().into() }
+    }
+}
+
+/// The records that remain after a trim. Its fields are stable.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Trimmed {
+    pub(crate) first: Option<u64>,
+    pub(crate) last: Option<u64>,
+    pub(crate) records_removed: u64,
+    /// Remarks for people.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<String>,
+}
+
+impl From<streams::Trimmed> for Trimmed {
+    fn from(streams::Trimmed { first, last, records_removed, notes }: streams::Trimmed) -> Trimmed {
+        Trimmed { first, last, records_removed, notes }
+    }
+}
+
+/// A problem, as it is read by the command that sent the request.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Refusal {
+    pub(crate) code: String,
+    detail: String,
+    hint: Option<String>,
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        let known = CODES.iter().find(|(code, ..)| *code == refusal.code);
+        let exit = known.and_then(|(_, _, exit, _)| *exit).unwrap_or(Exit::Error);
+        Failure { hint: refusal.hint, ..Failure::new(exit, refusal.detail) }
+    }
+}

@@ -1,0 +1,266 @@
+//! Shows on stderr how far a loop of the crate `service` is, and what it reports: with bars on a terminal, and
+//! otherwise with a plain line every few seconds.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use data_manager::data_chunk::{ChunkId, hex_id};
+use data_manager::status::ChunkProgress;
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use service::{Listener, Notice, Overall};
+
+use crate::terminal::notes::Notes;
+use crate::terminal::output::note_line;
+use crate::text::block_range::show_block_range;
+use crate::text::id_prefix::short_id;
+use quantity::{show_bytes, show_duration};
+
+/// How often a plain line is printed.
+const LINE_EVERY: Duration = Duration::from_secs(5);
+
+/// How many failures are reported one by one, unless `-v` is given.
+const FAILURES_SAID_MAX: usize = 20;
+
+/// How many chunks get a bar of their own.
+const CHUNK_BARS_MAX: usize = 8;
+
+/// The shown rate is an average over about this time, so that it follows changes, but does not jump.
+const RATE_MEMORY_MS: u128 = 3_000;
+
+/// If nothing arrives for this long, the earlier rate says nothing about the time that is left.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// Shows the progress of a run.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// Hidden unless the user is at a terminal.
+    bars: MultiProgress,
+    total: ProgressBar,
+    of_chunks: HashMap<ChunkId, ProgressBar>,
+    /// When the next plain line is printed, if the bars are hidden.
+    next_line_at: Duration,
+    rate: Rate,
+    notes: Notes,
+    /// How many failures of chunks were reported.
+    failures_said: usize,
+}
+
+impl Progress {
+    pub(crate) fn new(notes: &Notes) -> Progress {
+        let bars = MultiProgress::new();
+        if notes.is_quiet() || !notes.has_terminal() {
+            bars.set_draw_target(ProgressDrawTarget::hidden());
+        }
+        let total = ProgressBar::new(0).with_style(style("{prefix:>9} [{bar:30}] {msg}"));
+        Progress {
+            total: bars.add(total).with_prefix("total"),
+            bars,
+            of_chunks: HashMap::new(),
+            next_line_at: LINE_EVERY,
+            rate: Rate::default(),
+            notes: notes.clone(),
+            failures_said: 0,
+        }
+    }
+
+    /// Shows the progress at `elapsed` since the run began.
+    pub(crate) fn show(&mut self, elapsed: Duration, overall: &Overall, chunks: &[ChunkProgress]) {
+        let line = summary(overall, chunks.len(), self.rate.at(elapsed, overall.bytes_fetched));
+        if !self.bars.is_hidden() {
+            let (position, length) = match overall.bytes_all {
+                Some(bytes_all) => (overall.bytes_done, bytes_all),
+                None => (overall.chunks_ready as u64, overall.chunks_all as u64),
+            };
+            self.total.set_length(length);
+            self.total.set_position(position);
+            self.total.set_message(line);
+            self.show_chunks(chunks);
+        } else if elapsed >= self.next_line_at && !self.notes.is_quiet() {
+            self.next_line_at = elapsed.saturating_add(LINE_EVERY);
+            self.notes.tell(&line);
+        }
+    }
+
+    /// Shows a bar for each of the first chunks. The bars of chunks that are done disappear.
+    fn show_chunks(&mut self, chunks: &[ChunkProgress]) {
+        self.of_chunks.retain(|id, bar| {
+            let is_shown = chunks.iter().any(|chunk| chunk.id == *id);
+            if !is_shown {
+                bar.finish_and_clear();
+                self.bars.remove(bar);
+            }
+            is_shown
+        });
+        for chunk in chunks {
+            if !self.of_chunks.contains_key(&chunk.id) && self.of_chunks.len() < CHUNK_BARS_MAX {
+                let bar = ProgressBar::new(0).with_style(style("{prefix} [{bar:30}] {msg}"));
+                let id: String = short_id(&chunk.id).chars().take(9).collect();
+                let bar = self.bars.insert_before(&self.total, bar).with_prefix(id);
+                self.of_chunks.insert(chunk.id, bar);
+            }
+            if let Some(bar) = self.of_chunks.get(&chunk.id) {
+                bar.set_length(chunk.bytes_total.unwrap_or(0));
+                bar.set_position(chunk.bytes_done);
+                let total = chunk.bytes_total.map_or_else(|| "?".to_string(), show_bytes);
+                let blocks = show_block_range(&chunk.block_range);
+                bar.set_message(format!("{} of {total}, blocks {blocks}", show_bytes(chunk.bytes_done)));
+            }
+        }
+    }
+
+    /// Prints a note above the bars.
+    pub(crate) fn say(&self, text: &str) {
+        if self.bars.is_hidden() {
+            self.notes.say(text);
+        } else {
+            // If stderr is closed, nobody reads this.
+            let _nobody_to_tell = self.bars.println(note_line(text));
+        }
+    }
+
+    /// Calls `print`, which writes to the terminal, and hides the bars in the meantime.
+    pub(crate) fn aside<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bars.suspend(print)
+    }
+
+    /// Removes the bars.
+    pub(crate) fn finish(self) {
+        for bar in self.of_chunks.values().chain([&self.total]) {
+            bar.finish_and_clear();
+        }
+        let _nobody_to_tell = self.bars.clear();
+    }
+}
+
+impl Listener for Progress {
+    fn notice(&mut self, notice: Notice) {
+        match notice {
+            Notice::Step(id, step) if self.notes.is_verbose() => {
+                self.say(&format!("chunk {}: {step}", hex_id(&id)));
+            }
+            Notice::Step(..) => {}
+            Notice::Failure(id, what) => {
+                self.failures_said += 1;
+                if self.notes.is_verbose() || self.failures_said <= FAILURES_SAID_MAX {
+                    self.say(&format!("chunk {}: {what}", hex_id(&id)));
+                } else if self.failures_said == FAILURES_SAID_MAX + 1 {
+                    self.say("more chunks fail, which are not named one by one (-v names all)");
+                }
+            }
+            Notice::Note(text) => self.say(&text),
+        }
+    }
+
+    fn progress(&mut self, elapsed: Duration, overall: &Overall, in_flight: &[ChunkProgress]) {
+        self.show(elapsed, overall, in_flight);
+    }
+}
+
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template)
+        .unwrap_or_else(|_| ProgressStyle::default_bar())
+        .progress_chars("=> ")
+}
+
+/// Returns the progress in a line: `12 of 40 chunks, 1.20 GiB of 3.40 GiB, 35.0 MiB/s, 1m 04s left`.
+fn summary(overall: &Overall, in_flight: usize, rate: u64) -> String {
+    let mut line = format!("{} of {} chunks", overall.chunks_ready, overall.chunks_all);
+    let mut add = |text: String| {
+        let _cannot_fail = write!(line, ", {text}");
+    };
+    if overall.chunks_given_up > 0 {
+        add(format!("{} given up", overall.chunks_given_up));
+    }
+    match overall.bytes_all {
+        Some(all) => add(format!("{} of {}", show_bytes(overall.bytes_done), show_bytes(all))),
+        None => add(show_bytes(overall.bytes_done)),
+    }
+    add(format!("{}/s", show_bytes(rate)));
+    if in_flight > 0 {
+        add(format!("{in_flight} in flight"));
+    }
+    let left = overall.bytes_all.map(|all| all.saturating_sub(overall.bytes_done));
+    if let Some(seconds) = left.filter(|&left| left > 0).and_then(|left| left.checked_div(rate)) {
+        add(format!("{} left", show_duration(Duration::from_secs(seconds.max(1)))));
+    }
+    line
+}
+
+/// A smoothed rate.
+#[derive(Debug, Default)]
+struct Rate {
+    at: Duration,
+    bytes: u64,
+    /// When the counter last grew.
+    grew_at: Duration,
+    /// Bytes per second. `None` before the first reading.
+    smooth: Option<u128>,
+}
+
+impl Rate {
+    /// Takes a reading of a counter that only grows, and returns the rate in bytes per second.
+    fn at(&mut self, now: Duration, bytes: u64) -> u64 {
+        let past_ms = now.saturating_sub(self.at).as_millis();
+        if past_ms >= 50 {
+            let latest = u128::from(bytes.saturating_sub(self.bytes)) * 1_000 / past_ms;
+            self.smooth = Some(self.smooth.map_or(latest, |smooth| {
+                (smooth * RATE_MEMORY_MS + latest * past_ms) / (RATE_MEMORY_MS + past_ms)
+            }));
+            self.at = now;
+            if bytes > self.bytes {
+                self.grew_at = now;
+            }
+            self.bytes = bytes;
+        }
+        if now.saturating_sub(self.grew_at) >= SILENCE {
+            return 0;
+        }
+        self.smooth.map_or(0, |rate| u64::try_from(rate).unwrap_or(u64::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OVERALL: Overall = Overall {
+        chunks_ready: 12,
+        chunks_given_up: 0,
+        chunks_all: 40,
+        bytes_done: 1 << 30,
+        bytes_all: Some(3 << 30),
+        bytes_fetched: 0,
+    };
+
+    #[test]
+    fn the_line_says_how_far_how_fast_and_how_long() {
+        assert_eq!(
+            summary(&OVERALL, 8, 32 << 20),
+            "12 of 40 chunks, 1.00 GiB of 3.00 GiB, 32.0 MiB/s, 8 in flight, 1m 04s left"
+        );
+    }
+
+    #[test]
+    fn what_is_not_known_is_not_said() {
+        let unknown = Overall { bytes_all: None, chunks_given_up: 2, ..OVERALL };
+        assert_eq!(summary(&unknown, 0, 0), "12 of 40 chunks, 2 given up, 1.00 GiB, 0 B/s");
+        assert!(!summary(&OVERALL, 0, 0).contains("left"));
+    }
+
+    #[test]
+    fn the_rate_follows_the_counter() {
+        let mut rate = Rate::default();
+        for second in 1..=30u64 {
+            rate.at(Duration::from_secs(second), second * 1_000_000);
+        }
+        let steady = rate.at(Duration::from_secs(31), 31_000_000);
+        let pausing = Rate { ..rate }.at(Duration::from_secs(33), 31_000_000);
+        assert!((300_000..900_000).contains(&pausing), "{pausing}");
+        assert!((990_000..=1_010_000).contains(&steady), "{steady}");
+        let stopped =
+            (32..=60).map(|second| rate.at(Duration::from_secs(second), 31_000_000)).last().unwrap();
+        assert_eq!(stopped, 0);
+        assert_eq!(rate.at(Duration::from_mins(1), 31_000_000), stopped);
+    }
+}

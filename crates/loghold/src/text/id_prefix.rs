@@ -1,0 +1,80 @@
+//! A chunk id in text: the whole id, or its first digits if only one chunk begins with them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
+use serde::{Deserialize, Serialize};
+
+use crate::process::exit::{Exit, Failure, Outcome};
+
+/// The first hex digits of a chunk id, at least four, in lower case and without `0x`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IdPrefix(String);
+
+impl fmt::Display for IdPrefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "0x{}", self.0)
+    }
+}
+
+impl IdPrefix {
+    pub(crate) fn parse(text: &str) -> Result<IdPrefix, String> {
+        let digits = text.strip_prefix("0x").unwrap_or(text);
+        if !(4..=64).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(
+                "a chunk id is 0x and 64 hex digits; its first digits are enough, at least 4".to_string()
+            );
+        }
+        Ok(IdPrefix(digits.to_ascii_lowercase()))
+    }
+
+    /// Returns the only chunk among `known` whose id begins with these digits.
+    pub(crate) fn resolve(&self, known: &BTreeSet<ChunkId>) -> Outcome<ChunkId> {
+        // The ids that begin with the prefix lie between the prefix filled up with `0` and the prefix filled
+        // up with `f`.
+        let [least, most] = [format!("{:0<64}", self.0), format!("{:f<64}", self.0)]
+            .map(|digits| parse_hex_id(&digits).unwrap_or_default());
+        let mut found = known.range(least..=most);
+        match (found.next(), found.next()) {
+            (Some(&id), None) => Ok(id),
+            (Some(first), Some(second)) => {
+                let failure = Failure::usage(format!("{self} begins more than one chunk id"));
+                Err(failure.hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second))))
+            }
+            _ => Err(Failure::new(Exit::NotFound, format!("there is no chunk {self} here"))
+                .hint("`loghold chunk ls` shows the chunks that are here")),
+        }
+    }
+}
+
+/// Returns the first digits of an id, for a table. [`IdPrefix`] can read them.
+pub(crate) fn short_id(id: &[u8; 32]) -> String {
+    hex_id(id).chars().take(14).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_names_a_chunk_only_when_it_names_one() {
+        let mut near = [0xabu8; 32];
+        near[5] = 1;
+        let known = BTreeSet::from([[0xcd; 32], [0xab; 32], near]);
+        let resolve = |text: &str| IdPrefix::parse(text).unwrap().resolve(&known);
+        assert_eq!(resolve("0xcdcd"), Ok([0xcd; 32]));
+        assert_eq!(resolve(&short_id(&near)), Ok(near));
+        assert_eq!(resolve("ABABABABABab"), Ok([0xab; 32]));
+        assert_eq!(resolve("cdcdc"), Ok([0xcd; 32]), "half a byte counts");
+        assert_eq!(resolve("0xabab").unwrap_err().exit, Exit::Usage);
+        assert_eq!(resolve("0xeeee").unwrap_err().exit, Exit::NotFound);
+    }
+
+    #[test]
+    fn what_is_not_the_beginning_of_an_id_is_refused() {
+        for text in ["", "0x", "abc", "0xabcg", "é123", &"a".repeat(65)] {
+            assert!(IdPrefix::parse(text).is_err(), "{text:?} was taken");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Values as people type them and read them.
+
+pub(crate) mod block_range;
+pub(crate) mod id_prefix;
+pub(crate) mod mirror;
+pub(crate) mod record_range;
+pub(crate) mod timestamp;
