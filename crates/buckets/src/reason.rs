@@ -96,6 +96,8 @@ impl Reason {
             },
         };
         let is_transient = match status {
+            // S3 gives the status 400 to an upload that was too slow, and 409 to one of two that came at once.
+            Some(_) if matches!(code, Some("RequestTimeout" | "ConditionalRequestConflict")) => true,
             Some(status) => matches!(status, 408 | 425 | 429 | 500 | 502..=504 | 506..),
             // A response with a code but no status began with 200, and then reported a failure.
             None => {
@@ -203,6 +205,7 @@ mod tests {
         assert!(busy.is_transient() && busy.status() == Some(503), "{busy}");
         assert_eq!(busy.to_string(), "the store fails (status 503, SlowDown)");
         assert!(reason("Server returned error response: <Code>InternalError</Code>").is_transient());
+        assert!(reason("status code: 400 Bad Request: <Code>RequestTimeout</Code>").is_transient());
         assert!(reason("who knows").is_transient());
     }
 }

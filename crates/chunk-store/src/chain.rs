@@ -203,10 +203,23 @@ impl ManifestChain {
     /// # Errors
     /// Those of [`ManifestChain::publish`].
     pub fn begin_epoch(&mut self, drops: Vec<String>, clock: &Clock) -> Result<bool, Error> {
+        self.publish_mark(Mark { drops, ..self.next_mark() }, clock)
+    }
+
+    /// Like [`ManifestChain::begin_epoch`], and the chunks that each of these has replaced take its place again. The ids
+    /// are taken in their order, so one may name a chunk that has just come back. All must be of the present epoch.
+    pub fn take_back(&mut self, ids: Vec<String>, clock: &Clock) -> Result<bool, Error> {
+        self.publish_mark(Mark { drops: ids, undoes: true, ..self.next_mark() }, clock)
+    }
+
+    fn next_mark(&self) -> Mark {
         let (dataset, sequence) =
             (self.last().map(|last| last.dataset.clone()).unwrap_or_default(), self.next_sequence());
-        let mark =
-            Mark { dataset, epoch: self.epoch() + 1, drops, previous: self.ledger.digest.clone(), sequence };
+        let previous = self.ledger.digest.clone();
+        Mark { dataset, epoch: self.epoch() + 1, drops: Vec::new(), undoes: false, previous, sequence }
+    }
+
+    fn publish_mark(&mut self, mark: Mark, clock: &Clock) -> Result<bool, Error> {
         self.finish_epoch(clock)?;
         let is_ours = self.publish_entry(&Entry::Mark(mark))?;
         self.finish_epoch(clock).map(|()| is_ours)

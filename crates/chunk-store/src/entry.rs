@@ -9,6 +9,8 @@ use crate::summary::Summary;
 
 /// The version of a mark. A mark has exactly the keys of version 1, so that earlier programs refuse it by its version.
 const MARK_VERSION: u32 = 3;
+/// The version of a mark that takes chunks back.
+const UNDOING_VERSION: u32 = 4;
 const MARK_PATH: &str = "epochs/";
 
 /// A summary stands before the version, which is the last key.
@@ -28,6 +30,8 @@ pub(crate) struct Mark {
     pub(crate) epoch: u64,
     /// The ids of the chunks that leave the dataset, because they have expired or are lost.
     pub(crate) drops: Vec<String>,
+    /// Whether the chunks that these have replaced come back.
+    pub(crate) undoes: bool,
     pub(crate) previous: Option<String>,
     pub(crate) sequence: u64,
 }
@@ -45,10 +49,11 @@ impl Entry {
             None => (serde_json::from_slice(bytes).map_err(unread)?, None),
         };
         let epoch = manifest.path.strip_prefix(MARK_PATH).and_then(|number| number.parse().ok());
-        let entry = match epoch.filter(|_| manifest.version == MARK_VERSION) {
+        let entry = match epoch.filter(|_| [MARK_VERSION, UNDOING_VERSION].contains(&manifest.version)) {
             Some(epoch) => {
-                let Manifest { dataset, replaces, previous, sequence, .. } = manifest;
-                Entry::Mark(Mark { dataset, epoch, drops: replaces, previous, sequence })
+                let Manifest { dataset, replaces, previous, sequence, version, .. } = manifest;
+                let undoes = version == UNDOING_VERSION;
+                Entry::Mark(Mark { dataset, epoch, drops: replaces, undoes, previous, sequence })
             }
             None => match manifest.flaw() {
                 Some(flaw) => return Err(Error::damaged(name, flaw)),
@@ -118,7 +123,7 @@ impl Mark {
             previous: self.previous.clone(),
             replaces: self.drops.clone(),
             sequence: self.sequence,
-            version: MARK_VERSION,
+            version: if self.undoes { UNDOING_VERSION } else { MARK_VERSION },
         }
     }
 }
@@ -159,8 +164,14 @@ mod tests {
     #[test]
     fn a_mark_has_the_keys_of_a_manifest_and_is_no_chunk() {
         let previous = Some("0".repeat(64));
-        let mark =
-            Entry::Mark(Mark { dataset: "d".to_owned(), epoch: 7, drops: Vec::new(), previous, sequence: 2 });
+        let mark = Entry::Mark(Mark {
+            dataset: "d".to_owned(),
+            epoch: 7,
+            drops: Vec::new(),
+            undoes: false,
+            previous,
+            sequence: 2,
+        });
         assert_eq!(Entry::decode("m", &mark.encode()).unwrap(), mark);
         assert_eq!(serde_json::from_slice::<Manifest>(&mark.encode()).unwrap().version, 3);
         assert!(Manifest::decode("m", &mark.encode()).unwrap_err().to_string().contains("begins epoch 7"));

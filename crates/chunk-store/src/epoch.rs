@@ -18,7 +18,7 @@ use crate::summary::Summary;
 pub(crate) const EPOCHS: &str = "epochs";
 
 /// Has the number of a recent epoch. It only saves requests, and may be behind.
-const HINT: &str = "epochs/recent";
+pub(crate) const HINT: &str = "epochs/recent";
 const HINT_BYTES_MAX: u64 = 64;
 
 /// A second copy of a recent epoch, without the values of rows. It is read only after a loss.
@@ -62,6 +62,14 @@ impl Epoch {
     pub fn read(store: &Store, number: u64) -> Result<Option<Epoch>, Error> {
         let bytes = store.place().get(&epoch_name(number), BYTES_MAX)?;
         bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Epoch::decode(number, &bytes)).transpose()
+    }
+
+    /// Returns whether the object of an epoch was emptied. That is the last step in the removal of a later epoch's dead files.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn is_emptied(store: &Store, number: u64) -> Result<bool, Error> {
+        Ok(store.place().get(&epoch_name(number), BYTES_MAX)?.is_some_and(|bytes| bytes.is_empty()))
     }
 
     /// Reads the newest epoch, if it is a later one than `known`.

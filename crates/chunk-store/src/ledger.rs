@@ -98,11 +98,9 @@ impl Ledger {
                 self.summaries.extend(summary.map(|summary| (manifest.path.clone(), Arc::new(summary))));
                 self.manifests.push(*manifest);
             }
-            Entry::Mark(Mark { epoch, drops, sequence, .. }) => {
-                let drops: HashSet<String> = drops.into_iter().collect();
-                self.live.retain(|place| {
-                    self.manifests.get(*place).is_some_and(|chunk| !drops.contains(&chunk.chunk))
-                });
+            Entry::Mark(mark) => {
+                let Mark { epoch, sequence, .. } = mark;
+                self.live = self.live_after(&mark)?;
                 let first_mark = self.start.as_ref().map_or(sequence, |start| start.first_mark);
                 let (head, live) = (self.sealed.last().copied().unwrap_or(0), self.live.clone());
                 self.start =
@@ -162,17 +160,43 @@ impl Ledger {
     }
 
     fn check_mark(&self, mark: &Mark) -> Result<(), String> {
-        let live: HashSet<&String> =
-            self.live.iter().filter_map(|place| Some(&self.manifests.get(*place)?.chunk)).collect();
         if mark.epoch != self.epoch() + 1 {
             Err(format!("it begins epoch {}, and {} comes next", mark.epoch, self.epoch() + 1))
         } else if self.head().is_none_or(|head| split_epoch(&head.path).is_none()) {
             Err("an epoch needs a sealed chunk in Loghold's layout".to_owned())
-        } else if !mark.drops.iter().all(|id| live.contains(id)) {
-            Err("it drops a chunk that is not live".to_owned())
         } else {
-            Ok(())
+            self.live_after(mark).map(drop)
         }
+    }
+
+    /// Returns the live chunks after a mark, or which rule it breaks.
+    fn live_after(&self, mark: &Mark) -> Result<Vec<usize>, String> {
+        if mark.undoes {
+            let undone = mark.drops.iter().try_fold(self.live.clone(), |live, id| self.undo(live, id));
+            return undone
+                .ok_or_else(|| "it takes back a chunk that has replaced none in this epoch".to_owned());
+        }
+        let mut drops: HashSet<&String> = mark.drops.iter().collect();
+        let stays =
+            |place: &usize| self.manifests.get(*place).is_some_and(|chunk| !drops.remove(&chunk.chunk));
+        let live = self.live.iter().copied().filter(stays).collect();
+        drops.is_empty().then_some(live).ok_or_else(|| "it drops a chunk that is not live".to_owned())
+    }
+
+    /// Puts the chunks that a live one has replaced in its place. They must have been live in this epoch, because the
+    /// files of all others may be gone.
+    fn undo(&self, mut live: Vec<usize>, id: &str) -> Option<Vec<usize>> {
+        let at = live
+            .iter()
+            .rposition(|place| self.manifests.get(*place).is_some_and(|chunk| chunk.chunk == id))?;
+        let (earlier, later) = self.manifests.split_at_checked(*live.get(at)?)?;
+        let began = self.start.as_ref().map_or(0, |start| start.mark);
+        let chunk = later.first().filter(|chunk| chunk.sequence > began && !chunk.replaces.is_empty())?;
+        let places = chunk.replaces.iter().map(|old| earlier.iter().rposition(|chunk| chunk.chunk == *old));
+        let mut places: Vec<usize> = places.collect::<Option<_>>()?;
+        places.sort_by_key(|place| earlier.get(*place).map(|chunk| chunk.first_transid));
+        live.splice(at..=at, places);
+        Some(live)
     }
 
     /// Returns true if a manifest would come next, but that it is a compaction of chunks of which some are

@@ -24,10 +24,12 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod answer;
 mod background;
 mod chain;
 mod checkpoint;
 pub mod checksum;
+mod copy;
 mod disk_place;
 mod entry;
 mod epoch;
@@ -60,6 +62,6 @@ pub use origin::{Join, Origin};
 pub use place::{Copies, Created, Dated, Place};
 pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
 pub use salvage::Salvage;
-pub use same_log::{compare_log, record_digest};
+pub use same_log::{compare_log, is_given_up, record_digest};
 pub use store::{Checked, Reach, Store, missing_dir};
 pub use summary::{ColumnRange, Summary};

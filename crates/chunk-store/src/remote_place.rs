@@ -1,17 +1,18 @@
 //! A store in a bucket: S3 and compatible services, Google Cloud Storage, Azure Blob Storage.
 
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use buckets::{Access, Away, Reason, Settings, Trust};
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
 use url::Url;
 
+use crate::answer::Answer;
 use crate::background::Background;
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
@@ -24,6 +25,14 @@ const TRYING_MAX: Duration = Duration::from_mins(1);
 /// fails as transient.
 const ANSWER_MAX: Duration = Duration::from_mins(2);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+/// How often a request is sent whose connection ends. A server may have closed every idle connection, and each
+/// try uses up one of them.
+const SENDS_MAX: u32 = 20;
+/// How often a conditional write is sent that meets another one. The pause doubles each time.
+const CONFLICTS_MAX: u32 = 5;
+const CONFLICT_PAUSE: Duration = Duration::from_millis(25);
+/// How often a folder is emptied before its objects count as unremovable.
+const SWEEPS_MAX: usize = 3;
 /// More names than this in one directory are not ours.
 const NAMES_MAX: usize = 10_000_000;
 
@@ -79,7 +88,7 @@ impl RemotePlace {
 
     fn list_after(&self, directory: &str, after: &str) -> Result<Vec<Dated>, Error> {
         let directory = self.path(directory);
-        let list = async {
+        let list = async || {
             let mut names = Vec::new();
             let mut found = if after.is_empty() {
                 self.store.list(Some(&directory))
@@ -98,12 +107,88 @@ impl RemotePlace {
             }
             Ok(names)
         };
-        let mut names =
-            self.runtime.block_on(list).map_err(|error| failed("list", directory.as_ref(), &error))?;
+        let mut names = self.ask(list).map_err(|error| failed("list", directory.as_ref(), &error))?;
         // Some servers do not sort, and some ignore the offset.
         names.retain(|(name, _)| name.as_str() > after);
         names.sort_unstable();
         Ok(names)
+    }
+
+    /// Sends a request that does no harm if it arrives twice, and sends it again if its connection ends.
+    fn ask<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
+        &self,
+        request: impl Fn() -> F,
+    ) -> object_store::Result<T> {
+        for _ in 1..SENDS_MAX {
+            match self.runtime.block_on(request()) {
+                Err(error) if Answer::of(&error) == Answer::Cut => {}
+                answer => return answer,
+            }
+        }
+        self.runtime.block_on(request())
+    }
+
+    /// Returns `Ok` if the store itself says that the object is not there.
+    fn expect_absent(&self, (what, name): (&str, &str), error: &object_store::Error) -> Result<(), Error> {
+        let is_absent = match Answer::of(error) {
+            Answer::Absent => true,
+            // Some servers send no code. No proxy makes up a list, so that is the store's word too.
+            Answer::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
+            _ => false,
+        };
+        is_absent.then_some(()).ok_or_else(|| failed(what, name, error))
+    }
+
+    fn is_listed(&self, name: &str) -> object_store::Result<bool> {
+        let (path, (directory, file)) = (self.path(name), name.rsplit_once('/').unwrap_or(("", name)));
+        let before = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
+        let directory = self.path(directory);
+        self.ask(async || {
+            let mut found = self.store.list_with_offset(Some(&directory), &directory.clone().join(before));
+            while let Some(object) = bounded(0, found.try_next()).await? {
+                if object.location >= path {
+                    return Ok(object.location == path);
+                }
+            }
+            Ok(false)
+        })
+    }
+
+    /// Returns who has written an object, if it is there. `None` if it is not.
+    fn writer_of(&self, name: &str, own: &Bytes) -> Result<Option<Created>, Error> {
+        match self.get(name, own.len() as u64) {
+            Ok(stored) => {
+                Ok(stored.map(|stored| if stored == *own { Created::Now } else { Created::Before }))
+            }
+            Err(Error::Damaged { .. }) => Ok(Some(Created::Before)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes the objects that one listing of a folder shows, and returns whether it has shown any.
+    fn sweep(&self, directory: &str) -> Result<bool, Error> {
+        let path = self.path(directory);
+        let list = async || {
+            let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
+            while let Some(object) = bounded(0, found.try_next()).await?.filter(|_| names.len() < NAMES_MAX) {
+                names.push(object.location);
+            }
+            Ok(names)
+        };
+        let names = self.ask(list).map_err(|error| failed("remove", directory, &error))?;
+        let remove = async || {
+            let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
+            loop {
+                match bounded(0, removed.try_next()).await {
+                    Ok(None) => return Ok(()),
+                    // The next listing shows whether it is gone.
+                    Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        self.ask(remove).map_err(|error| failed("remove", directory, &error))?;
+        Ok(!names.is_empty())
     }
 
     fn path(&self, name: &str) -> Path {
@@ -114,35 +199,39 @@ impl RemotePlace {
 impl Place for RemotePlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = self.path(name);
-        let len = bytes.len() as u64;
-        let put = bounded(len, self.store.put(&path, PutPayload::from(bytes)));
-        self.runtime.block_on(put).map(drop).map_err(|error| failed("write", name, &error))
+        let put = || bounded(bytes.len() as u64, self.store.put(&path, PutPayload::from(bytes.clone())));
+        self.ask(put).map(drop).map_err(|error| failed("write", name, &error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        let path = self.path(name);
-        let len = bytes.len() as u64;
-        let put = bounded(len, self.store.put_opts(&path, PutPayload::from(bytes), PutMode::Create.into()));
-        match self.runtime.block_on(put) {
-            Ok(_) => Ok(Created::Now),
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
-                Ok(Created::Before)
+        let (path, mut cuts, mut conflicts) = (self.path(name), 0, 0);
+        loop {
+            let put = self.store.put_opts(&path, PutPayload::from(bytes.clone()), PutMode::Create.into());
+            let Err(error) = self.runtime.block_on(bounded(bytes.len() as u64, put)) else {
+                return Ok(Created::Now);
+            };
+            match Answer::of(&error) {
+                Answer::Exists if cuts == 0 => return Ok(Created::Before),
+                Answer::Exists | Answer::Cut => cuts += 1,
+                Answer::Contended => {
+                    thread::park_timeout(CONFLICT_PAUSE * (1 << conflicts));
+                    conflicts += 1;
+                }
+                _ => return Err(failed("create", name, &error)),
             }
-            // Some stores accept one write per second to a name. If the object exists after such a 429,
-            // another writer won.
-            Err(error)
-                if Reason::of(&error).status() == Some(429)
-                    && self.runtime.block_on(bounded(0, self.store.head(&path))).is_ok() =>
-            {
-                Ok(Created::Before)
+            // Only a request without an answer can have been the one that won.
+            if let Some(writer) = self.writer_of(name, &bytes)? {
+                return Ok(if cuts > 0 { writer } else { Created::Before });
             }
-            Err(error) => Err(failed("create", name, &error)),
+            if cuts == SENDS_MAX || conflicts == CONFLICTS_MAX {
+                return Err(failed("create", name, &error));
+            }
         }
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
-        let read = async {
+        let read = async || {
             let found = bounded(0, self.store.get(&path)).await?;
             let len = found.meta.size;
             if len > bytes_max {
@@ -150,22 +239,20 @@ impl Place for RemotePlace {
             }
             bounded(len, found.bytes()).await.map(Ok)
         };
-        match self.runtime.block_on(read) {
+        match self.ask(read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
             Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(failed("read", name, &error)),
+            Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
         }
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
         let len = part.end.saturating_sub(part.start);
-        match self.runtime.block_on(bounded(len, self.store.get_range(&path, part))) {
+        match self.ask(|| bounded(len, self.store.get_range(&path, part.clone()))) {
             Ok(bytes) if bytes.len() as u64 == len => Ok(Some(bytes)),
             Ok(_) => Err(Error::damaged(name, "it is shorter than it was")),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(failed("read", name, &error)),
+            Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
         }
     }
 
@@ -179,31 +266,28 @@ impl Place for RemotePlace {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        match self.runtime.block_on(bounded(0, self.store.delete(&path))) {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(failed("remove", name, &error)),
-        }
+        self.ask(|| bounded(0, self.store.delete(&path)))
+            .or_else(|error| self.expect_absent(("remove", name), &error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let path = self.path(directory);
-        let listed = self.runtime.block_on(bounded(0, self.store.list_with_delimiter(Some(&path))));
+        let listed = self.ask(|| bounded(0, self.store.list_with_delimiter(Some(&path))));
         let folders = listed.map_err(|error| failed("list", directory, &error))?.common_prefixes;
         let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort_unstable();
         Ok(names)
     }
 
+    /// It ends when a listing shows that the folder is empty.
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
-        let names = self.store.list(Some(&self.path(directory))).map_ok(|object| object.location);
-        let mut removed = self.store.delete_stream(Box::pin(names));
-        loop {
-            match self.runtime.block_on(bounded(0, removed.try_next())) {
-                Ok(None) => return Ok(()),
-                Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(failed("remove", directory, &error)),
+        for _ in 0..=SWEEPS_MAX {
+            if !self.sweep(directory)? {
+                return Ok(());
             }
         }
+        let what = format!("remove {directory}: the store still lists objects that it was told to remove");
+        Err(Error::Store { what, is_transient: true })
     }
 }
 
@@ -221,5 +305,11 @@ async fn bounded<T>(
 
 fn failed(what: &str, name: &str, error: &object_store::Error) -> Error {
     let reason = Reason::of(error);
-    Error::Store { what: format!("{what} {name}: {reason}"), is_transient: reason.is_transient() }
+    let (reason, is_transient) = match Answer::of(error) {
+        Answer::BareNotFound => {
+            ("something has answered 404, and it is not the store: check the endpoint, and any proxy before it".to_owned(), true)
+        }
+        answer => (reason.to_string(), reason.is_transient() || answer == Answer::Contended),
+    };
+    Error::Store { what: format!("{what} {name}: {reason}"), is_transient }
 }

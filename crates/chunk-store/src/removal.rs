@@ -1,7 +1,7 @@
 //! Removes what was dead when an epoch began: replaced, expired and erased chunks, orphans, and old manifests.
 //!
 //! The chain refuses a chunk whose directory names an earlier epoch. So what was dead then stays dead, however late
-//! this runs. A listing that is cut short only leaves more for the next time.
+//! this runs. It ends only when a listing shows no dead chunk, because an erasure is finished then.
 
 use std::collections::HashSet;
 
@@ -28,12 +28,19 @@ impl Epoch {
             .filter(|chunk| chunk.sequence < self.first_mark)
             .map(|chunk| format!("{CHUNKS}/{}-{}-{:.16}", chunk.first_block, chunk.last_block, chunk.chunk));
         let live: HashSet<String> = chunks().map(|chunk| chunk.path.clone()).chain(by_id).collect();
-        for path in place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}")) {
-            if split_epoch(&path).is_some_and(|(_, epoch)| epoch < self.number)
-                && !live.contains(path.as_str())
-            {
-                place.remove_folder(&path)?;
+        let is_dead = |path: &String| {
+            split_epoch(path).is_some_and(|(_, epoch)| epoch < self.number) && !live.contains(path)
+        };
+        // Some stores go on listing a folder that is empty, so each one is removed once.
+        let mut removed = HashSet::new();
+        loop {
+            let listed = place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}"));
+            let dead: Vec<String> = listed.filter(|path| is_dead(path) && !removed.contains(path)).collect();
+            if dead.is_empty() {
+                break;
             }
+            dead.iter().try_for_each(|path| place.remove_folder(path))?;
+            removed.extend(dead);
         }
         let names = place.list(MANIFESTS, &format!("{:020}.json", self.first_mark))?;
         for sequence in

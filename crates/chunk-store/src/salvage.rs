@@ -125,8 +125,15 @@ impl Salvage {
         };
         let (number, mark) = (self.epoch + 1, self.last.0 + 1);
         let (dataset, previous) = (head.dataset.clone(), Some(self.last.1));
-        let bytes = Entry::Mark(Mark { dataset, epoch: number, drops: Vec::new(), previous, sequence: mark })
-            .encode();
+        let bytes = Entry::Mark(Mark {
+            dataset,
+            epoch: number,
+            drops: Vec::new(),
+            undoes: false,
+            previous,
+            sequence: mark,
+        })
+        .encode();
         let (digest, first_mark) = (digest_of(&bytes), self.first_mark.unwrap_or(mark));
         if store.place().put_new(&manifest_name(mark), bytes.into())? == Created::Before {
             return Ok(false);

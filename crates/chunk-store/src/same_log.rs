@@ -1,5 +1,7 @@
 //! Recognizes a log by the last record of a chunk.
 
+use std::ops::RangeInclusive;
+
 use rtrans::{Reader, TransId, TypeNo};
 
 use crate::error::{Error, Halt};
@@ -34,7 +36,7 @@ pub(crate) fn has_last_record(chunk: &Manifest, log: &Reader, in_log: TransId) -
     has_digest(log, in_log, in_store, &chunk.last_record)
 }
 
-/// Returns true if this record of a log has the digest, or was trimmed.
+/// Returns true if this record of a log has the digest, or was trimmed or given up.
 pub(crate) fn has_record(log: &Reader, id: TransId, digest: &str) -> Result<bool, Error> {
     has_digest(log, id, id, digest)
 }
@@ -44,6 +46,17 @@ fn has_digest(log: &Reader, in_log: TransId, in_digest: TransId, digest: &str) -
         Ok(Some(record)) => Ok(record_digest(in_digest, record.type_no, &record.bytes) == digest),
         Ok(None) => Ok(false),
         Err(rtrans::Error::Trimmed { .. }) => Ok(true),
+        Err(rtrans::Error::Corrupt(_)) if is_given_up(log, in_log..=in_log) => Ok(true),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Returns true if a person has given up these records of a log, because they are damaged.
+pub fn is_given_up(log: &Reader, ids: RangeInclusive<TransId>) -> bool {
+    let mut gaps = log.gaps().unwrap_or_default();
+    gaps.sort_unstable();
+    let pass = |next: TransId, (first, last): (TransId, TransId)| {
+        if first <= next { next.max(last.next()) } else { next }
+    };
+    gaps.into_iter().fold(*ids.start(), pass) > *ids.end()
 }

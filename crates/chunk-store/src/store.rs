@@ -285,9 +285,9 @@ impl Store {
         for race in 0..RACES {
             let name = format!("check/{stamp}-{race}");
             let seen = self.race(&name, &clients, ways);
-            let removed = self.place.remove(&name);
+            // An object that stays says nothing about the race. Upkeep reports a store that removes nothing.
+            let _does_no_harm = self.place.remove(&name);
             checked.winners_max = checked.winners_max.max(seen?);
-            removed?;
         }
         Ok(checked)
     }

@@ -1,12 +1,13 @@
 //! Controls: what a log remembers besides its records. They are written in the same batches as records and
 //! are committed with them. The controls of a batch have a checksum of their own.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use crate::append_key::{AppendKey, KeyedAppend};
 use crate::bytes::{crc32, on_disk, u32_at, u64_at};
 use crate::consumer_name::ConsumerName;
 use crate::ids::TransId;
+use crate::keys::Keys;
 use crate::timelines::{Fork, Timelines};
 
 /// Bytes after the controls of a batch: their checksum and their length.
@@ -14,9 +15,6 @@ const TRAILER_BYTES: usize = 8;
 
 /// The name in the control of a timeline that began because a writer opened the log.
 const OPENED: &[u8] = b"open";
-
-/// How many keys of appends are remembered: enough for those that were under way when a server stopped.
-const KEYS_MAX: usize = 1024;
 
 /// One thing to remember. It replaces an earlier control of the same kind and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,8 +77,7 @@ pub(crate) struct LogState {
     pub(crate) epoch: u64,
     pub(crate) lost: Vec<(u64, u64)>,
     pub(crate) timelines: Timelines,
-    /// The last appends that had a key, in order.
-    pub(crate) keys: VecDeque<KeyedAppend>,
+    pub(crate) keys: Keys,
 }
 
 impl LogState {
@@ -99,16 +96,10 @@ impl LogState {
                     self.lost.push((*first, *last));
                 }
             }
-            Control::Keyed(append) => {
-                if self.keys.len() == KEYS_MAX {
-                    self.keys.pop_front();
-                }
-                self.keys.push_back(*append);
-            }
+            Control::Keyed(append) => self.keys.add(*append),
             Control::Fork(fork) => {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
-                    // Appends that were rolled back can be appended again.
-                    self.keys.retain(|append| append.first.get() <= fork.after);
+                    self.keys.roll_back(fork.after);
                 }
                 self.timelines.note(*fork);
                 for position in self.positions.values_mut() {
@@ -154,7 +145,7 @@ impl LogState {
         let lost = self.lost.iter().filter(|(_, last)| *last >= self.first);
         let lost = lost.map(|(first, last)| Control::Lost { first: *first, last: *last });
         let forks = self.timelines.forks.iter().map(|fork| Control::Fork(*fork));
-        let keys = self.keys.iter().copied().map(Control::Keyed);
+        let keys = self.keys.all().into_iter().map(Control::Keyed);
         forks.chain(positions).chain(elsewhere).chain(marks).chain(lost).chain(keys).collect()
     }
 }

@@ -59,6 +59,7 @@ mod frame;
 mod group_commit;
 mod horizon;
 mod ids;
+mod keys;
 mod log;
 mod maintenance;
 mod metrics;

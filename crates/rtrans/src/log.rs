@@ -385,12 +385,13 @@ impl Log {
         self.inner.commit.ask(|store| store.state().timelines.next(now))
     }
 
-    /// Returns the last appends that had a key, in order: some thousand of them.
+    /// Returns the last appends that had a key, in order: 1,024 of them, and as many
+    /// [of series](crate::AppendKey::in_series).
     ///
     /// # Errors
     /// That of [`Log::failure`].
     pub fn keyed_appends(&self) -> Result<Vec<KeyedAppend>, Error> {
-        self.inner.commit.ask(|store| store.state().keys.iter().copied().collect())
+        self.inner.commit.ask(|store| store.state().keys.all())
     }
 
     /// Returns the counters of the log since it was opened.

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod check;
 mod erasure;
+mod gaps;
 pub(crate) mod import;
 pub(crate) mod repair;
 pub(crate) mod retention;

@@ -18,9 +18,12 @@
 //! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
 //! | [`Keeper`], [`Upkeep`] | merges chunks, lets rows expire, erases rows, and removes dead files |
 //! | [`compact`] | merges small chunks once |
-//! | [`Loss`], [`accept_loss`] | gives up what somebody else has removed |
+//! | [`Loss`], [`Mender`], [`accept_loss`] | seals again what somebody else has removed, or gives it up |
+//! | [`PinGuard`], [`abandon_pin`] | stops a pin, and removes what it has written |
+//! | [`copy_table`] | copies a store that is in use |
 //! | [`audit`] | verifies a store, and names what is missing |
 //! | [`continue_store`] | lets a new or restored log continue a store |
+//! | [`first_in_step`], [`skip_lost_numbers`] | keep the numbers of a table equal to the ids of its log |
 //! | [`Store`] | where chunks are stored |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and one chunk of it |
 //! | [`Error`], [`Halt`] | what can go wrong, and why sealing stopped |
@@ -90,8 +93,11 @@ pub use iceberg::static_files::{IcebergFiles, write_iceberg};
 pub use iceberg::table::{IcebergManifests, IcebergTable};
 pub use maintain::audit::{Audit, Depth, audit};
 pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
+pub use maintain::copy::copy_table;
 pub use maintain::keeper::{Erased, Keeper, Kept};
 pub use maintain::loss::{Loss, accept_loss};
+pub use maintain::mending::Mender;
+pub use maintain::numbers::{first_in_step, skip_lost_numbers};
 pub use maintain::steady_time::accept_clock;
 pub use plan::upkeep::{Expiry, Upkeep};
 pub use plan::{
@@ -107,6 +113,7 @@ pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, Trial};
 pub use rows::untaken::{Untaken, UntakenCount};
 pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};
+pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{Kind, Pin, Shape, ShapedColumn};

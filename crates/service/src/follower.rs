@@ -358,6 +358,15 @@ impl<'a> Follower<'a> {
             return Ok(());
         }
         let (dataset, live) = (dataset(&last.dataset)?, chain.live());
+        // When a pin is abandoned, the chunks that it has replaced are live again.
+        let is_back = |id: ChunkId| {
+            self.replaced.contains_key(&id)
+                || (self.hold.status(id).is_none() && !self.given_up.contains_key(&id))
+        };
+        let back = live.iter().filter(|chunk| {
+            id_of(&chunk.chunk).is_some_and(|id| !self.waiting.contains_key(&id) && is_back(id))
+        });
+        let back: Vec<Manifest> = back.map(|chunk| Manifest::clone(chunk)).collect();
         let live: HashSet<ChunkId> = live.into_iter().filter_map(|chunk| id_of(&chunk.chunk)).collect();
         self.compared_in = Some(chain.epoch());
         self.strangers.clear();
@@ -366,7 +375,7 @@ impl<'a> Follower<'a> {
                 self.note_replaced(status.id);
             }
         }
-        Ok(())
+        self.want(back)
     }
 
     /// Stops waiting for a chunk that was replaced. If it is here, it stays until its records are here again.

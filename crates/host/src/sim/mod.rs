@@ -5,6 +5,7 @@ mod clock;
 mod content;
 mod crash;
 mod fault;
+mod folder;
 mod media;
 mod names;
 mod random;
@@ -24,6 +25,7 @@ use crate::paths::inside;
 pub use clock::ManualClock;
 use fault::Plan;
 pub use fault::{Fault, Times};
+use folder::Folder;
 use media::SimMedia;
 pub use random::Random;
 pub use repetitions::repetitions;
@@ -68,6 +70,16 @@ impl SimDisk {
     pub fn disk(&self) -> Disk {
         let generation = self.state().generation;
         Disk::over(Path::new(ROOT), Arc::new(SimMedia { sim: self.clone(), generation }))
+    }
+
+    /// Like [`SimDisk::disk`], and returns a function that gives a directory of it as a disk of its own. All of these
+    /// end with the next crash. A daemon has many logs on one disk, and each log needs its own root.
+    pub fn folders(&self) -> impl Fn(&Path) -> Disk + Send + Sync + use<> {
+        let whole = self.disk();
+        move |folder| {
+            let media = Folder { whole: Arc::clone(&whole.media), folder: folder.to_owned() };
+            Disk::over(&whole.root().join(folder), Arc::new(media))
+        }
     }
 
     /// Cuts the power, and turns the machine on again with a healthy disk. Planned faults are forgotten.

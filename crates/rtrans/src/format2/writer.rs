@@ -350,6 +350,29 @@ impl Writer {
         Ok(())
     }
 
+    /// Lets a log without a file begin at this record, durably. The commit point is the sync of its first file.
+    ///
+    /// The earlier ids get a timeline, so that this log can be told from every other one before it has a record.
+    pub(crate) fn begin_at(&mut self, first: u64) -> Result<(), Error> {
+        if self.active.is_some() || self.at.next > 1 {
+            return Err(Error::Unsupported {
+                what: "another first id for a log that was written to",
+                instead: "make a new log",
+            });
+        }
+        let (before, timeline) = (self.state.clone(), self.state.timelines.next(self.opened_at));
+        self.state.apply(&Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
+        self.state.apply(&Control::First(first));
+        if let Err(error) = self.rotate(first, 0) {
+            self.state = before;
+            return Err(error);
+        }
+        self.sync().map_err(Error::unclean)?;
+        self.segments.trim(first);
+        self.publish();
+        Ok(())
+    }
+
     /// Removes the files whose records are all trimmed. The mark of the trim was already written and synced
     /// as a control.
     pub(crate) fn drop_before(&mut self, first: u64) {

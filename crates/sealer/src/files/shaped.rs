@@ -103,6 +103,19 @@ impl Filling<'_> {
         if self.rows.is_full() { self.hand_over(false) } else { Ok(()) }
     }
 
+    /// Adds the [records of a chunk](Shaped::records).
+    pub(crate) fn add_all(
+        &mut self,
+        all: impl Iterator<Item = Result<Vec<Record>, Error>>,
+    ) -> Result<(), Error> {
+        for records in all {
+            for Record { id, type_no, appended_at, bytes } in records? {
+                self.add(RecordRef { id, type_no, appended_at, bytes: &bytes })?;
+            }
+        }
+        Ok(())
+    }
+
     fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
         let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
         let rows = self.rows.take().map_err(unmade)?;
@@ -147,7 +160,8 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 /// If the table [is torn](is_torn).
 pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
     let present = chain.last_live().and_then(generation);
-    let shown = if is_pin_under_way(chain) { before_pin(chain) } else { Some(chain.live()) };
+    let shown =
+        if is_pin_under_way(chain) { before_pin(chain).map(|(shown, _)| shown) } else { Some(chain.live()) };
     shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == present)).ok_or_else(|| {
         let what = "a loss has left chunks from before and after a pin, and the table's sealer has to make their rows again";
         Error::Store { what: what.to_owned(), is_transient: true }
@@ -160,15 +174,22 @@ pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
     shown_chunks(chain).is_err()
 }
 
-/// Returns the chunks as they were before the pin that is under way. `None` if the chain lacks one of them.
-fn before_pin(chain: &ManifestChain) -> Option<Vec<&Manifest>> {
+/// Returns the chunks that the pin under way has made, each before those that it has replaced.
+pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
+    before_pin(chain).map(|(_, made)| made).unwrap_or_default()
+}
+
+/// Returns the chunks as they were before the pin that is under way, and those that it has made. `None` if the chain lacks
+/// one of them.
+fn before_pin(chain: &ManifestChain) -> Option<(Vec<&Manifest>, Vec<&Manifest>)> {
     let (mut ahead, present) = (chain.live(), chain.last_live().and_then(generation));
     // If a chunk was published twice, the first counts, so that the search only leads back.
     let by_id: HashMap<&String, &Manifest> =
         chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
-    let mut shown = Vec::new();
+    let (mut shown, mut made) = (Vec::new(), Vec::new());
     while let Some(chunk) = ahead.pop() {
         if generation(chunk) > present && !chunk.replaces.is_empty() {
+            made.push(chunk);
             for id in &chunk.replaces {
                 ahead.push(by_id.get(id)?);
             }
@@ -177,5 +198,5 @@ fn before_pin(chain: &ManifestChain) -> Option<Vec<&Manifest>> {
         }
     }
     shown.sort_by_key(|chunk| chunk.first_transid);
-    Some(shown)
+    Some((shown, made))
 }

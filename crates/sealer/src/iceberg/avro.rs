@@ -57,7 +57,8 @@ impl Rows {
         let mark = digest.as_bytes().first_chunk::<16>().unwrap_or(&[0; 16]);
         let mut file = Rows { bytes: b"Obj\x01".to_vec() };
         let all = [("avro.schema", schema), ("avro.codec", "null")];
-        let all: Vec<_> = all.iter().chain(metadata).collect();
+        let is_given = |name| metadata.iter().any(|(given, _)| *given == name);
+        let all: Vec<_> = all.iter().filter(|(name, _)| !is_given(*name)).chain(metadata).collect();
         file.list(&all, |file, (name, value)| {
             file.bytes(name.as_bytes());
             file.bytes(value.as_bytes());

@@ -97,6 +97,11 @@ impl Dataset {
         self.head.last().map_or(self.sealed, |part| part.manifest.last_transid)
     }
 
+    /// Returns the number of its last sealed record, or 0. The row may have expired, or be erased.
+    pub fn last_sealed(&self) -> u64 {
+        self.sealed
+    }
+
     /// Returns a number that changes with each manifest of the store.
     pub fn version(&self) -> u64 {
         self.sequence

@@ -155,6 +155,14 @@ pub(crate) fn list(manifests: &[(String, &Made)], (snapshot, sequence): (i64, u6
     list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
 }
 
+/// Returns the list of a snapshot without files.
+///
+/// It has no block, so its codec is never used. But `DuckDB` does not know this one, and fails where it would otherwise show
+/// an empty table for an earlier time. Tools that go through all snapshots can read it.
+pub(crate) fn list_of_the_past() -> Vec<u8> {
+    Rows::default().file(LIST_SCHEMA, &[("avro.codec", "bzip2"), ("format-version", "2")], 0)
+}
+
 const ENTRY_SCHEMA: &str = r#"{"type":"record","name":"manifest_entry","fields":[
 {"name":"status","type":"int","field-id":0},
 {"name":"snapshot_id","type":["null","long"],"default":null,"field-id":1},

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::files::field_ids::TableColumn;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
-use crate::iceberg::manifests::{Description, Made, list};
+use crate::iceberg::manifests::{Description, Made, list, list_of_the_past};
 use crate::iceberg::schema::Schema;
 
 /// How many chunks share a manifest: 4,096 as long as there are so many, then 256. Such a manifest stays the
@@ -36,6 +36,7 @@ const DATED_BACK_MS: i64 = 60_000;
 
 /// The id of the snapshot that stands for all earlier times. No other has it.
 const THE_PAST: i64 = 1;
+const LIST_OF_THE_PAST: &str = "earlier-states-are-not-kept.avro";
 
 /// A table, and the objects that its description names.
 #[derive(Debug)]
@@ -132,6 +133,7 @@ impl Dataset {
         let mut objects: Vec<(String, Bytes)> =
             made.iter().map(|made| (name(made), made.bytes.clone())).collect();
         objects.push((list_name.clone(), list(&urls, (id, sequence)).into()));
+        objects.push((format!("{dir}/{LIST_OF_THE_PAST}"), list_of_the_past().into()));
         objects.push((metadata_name.clone(), text.into()));
         Some(IcebergTable { snapshot: id, files, rows, metadata, metadata_name, list_name, objects })
     }
@@ -204,12 +206,12 @@ fn metadata((table, location): (&str, &str), schema: &Schema, snapshot: &Snapsho
                 "schema-id": schema.id,
                 "summary": summary
             },
-            // For a time before all snapshots, DuckDB shows an empty table. It fails at a list that is not there.
+            // For a time before all snapshots, DuckDB shows an empty table. It fails at this list.
             {
                 "snapshot-id": THE_PAST,
                 "sequence-number": 0,
                 "timestamp-ms": 0,
-                "manifest-list": format!("{location}/iceberg/{table}/metadata/earlier-states-are-not-kept.avro"),
+                "manifest-list": format!("{location}/iceberg/{table}/metadata/{LIST_OF_THE_PAST}"),
                 "schema-id": schema.id,
                 "summary": {"operation": "append"}
             }

@@ -8,7 +8,7 @@ use host::Clock;
 use crate::maintain::appended::Appended;
 use crate::maintain::limits::Limits;
 use crate::maintain::rewrite::rows_in;
-use crate::maintain::steady_time::{SteadyTime, accept_clock, millis};
+use crate::maintain::steady_time::{SteadyTime, millis};
 use crate::plan::upkeep::Upkeep;
 use crate::seal::publishing::unix_ms;
 
@@ -18,11 +18,14 @@ const PAUSE_MIN: Duration = Duration::from_hours(1);
 /// How often the steady time is noted while nothing expires, so that a restart loses none of it.
 const NOTE_EVERY: Duration = Duration::from_mins(30);
 
+/// The clock of the machine that has appended a record may have been this far ahead, and still right.
+const AHEAD_MAX: Duration = Duration::from_mins(1);
+
 #[derive(Debug, Default)]
 pub(crate) struct Expirer {
     time: SteadyTime,
     /// Whether the store is known to have no note of the time.
-    is_cleared: bool,
+    has_no_note: bool,
     /// The limits that this process has noted in the store.
     noted: Option<Limits>,
     /// How far the machine's clock is ahead of the steady time, if that keeps old rows.
@@ -45,33 +48,26 @@ impl Expirer {
             limits.write(chain.store())?;
             self.noted = Some(limits);
         }
-        let (live, bytes_max) = (chain.live(), upkeep.bytes_max().unwrap_or(u64::MAX));
-        let mut bytes: u64 = live.iter().map(|chunk| chunk.bytes()).sum();
-        let is_beyond = |chunk: &&&Manifest| {
-            let is_beyond = bytes > bytes_max;
-            bytes -= chunk.bytes();
-            // A chunk from before the bound was set may have most of the table.
-            is_beyond && bytes >= bytes_max / 2
-        };
-        let by_size = live.iter().take(live.len().saturating_sub(1)).take_while(is_beyond).count();
+        let live = chain.live();
+        let by_size = beyond_size(&live, upkeep);
         let Some(age) = upkeep.age_max() else {
-            // An old note would hold back an expiry that is set later.
-            if !self.is_cleared {
-                accept_clock(chain.store())?;
-            }
-            *self = Expirer { is_cleared: true, noted: self.noted, ..Expirer::default() };
-            return Ok(by_size);
+            return self.keep_time(chain, clock).map(|()| by_size);
         };
         let (wall_ms, now, pause_max) = (unix_ms(clock.wall()), clock.monotonic(), (age / 10).max(PAUSE_MIN));
         // When each chunk expires, up to the first one that stays by the machine's clock.
-        let mut ends = Vec::new();
+        let (mut ends, mut in_future) = (Vec::new(), 0);
         for chunk in
             live.iter().take(live.len() - usize::from(live.last().is_some_and(|last| rows_in([*last]) == 0)))
         {
-            ends.push(
-                appended.of(chain, chunk)?.map_or(u64::MAX, |[_, last]| last.saturating_add(millis(age))),
-            );
-            if ends.last() > Some(&wall_ms) {
+            let last = appended.of(chain, chunk)?.map(|[_, last]| last);
+            // A time in the future is wrong. That chunk is no younger than the next one whose time can be right.
+            if last.is_some_and(|last| last > wall_ms.saturating_add(millis(AHEAD_MAX))) {
+                in_future += 1;
+                continue;
+            }
+            let end = last.map_or(u64::MAX, |last| last.saturating_add(millis(age)));
+            ends.extend(std::iter::repeat_n(end, 1 + std::mem::take(&mut in_future)));
+            if end > wall_ms {
                 break;
             }
         }
@@ -82,7 +78,54 @@ impl Expirer {
         let next = ends.get(by_age).map(|end| Duration::from_millis(end.saturating_sub(wall_ms)));
         let late_by = Duration::from_millis(wall_ms.saturating_sub(steady_ms));
         self.late_by = (next == Some(Duration::ZERO) && late_by > PAUSE_MIN).then_some(late_by);
-        (self.is_cleared, self.look_at) = (false, Some(now + next.unwrap_or(NOTE_EVERY).min(NOTE_EVERY)));
+        (self.has_no_note, self.look_at) = (false, Some(now + next.unwrap_or(NOTE_EVERY).min(NOTE_EVERY)));
         Ok(by_size.max(by_age))
     }
+
+    /// Lets the steady time of a table go on while it has no age. Without its note, a jump of the clock could empty the
+    /// table when the age comes back. An old note would hold that expiry back.
+    fn keep_time(&mut self, chain: &ManifestChain, clock: &Clock) -> Result<(), Error> {
+        let now = clock.monotonic();
+        if !self.has_no_note && self.time.advanced_at().is_none_or(|at| now.saturating_sub(at) >= NOTE_EVERY)
+        {
+            self.has_no_note = !SteadyTime::is_noted(chain.store())?;
+            if !self.has_no_note {
+                self.time.advance(chain.store(), clock, PAUSE_MIN)?;
+            }
+        }
+        (self.late_by, self.look_at) = (None, (!self.has_no_note).then(|| now + NOTE_EVERY));
+        Ok(())
+    }
+}
+
+/// Returns how many rows are in chunks that begin before the age, or that are beyond the size.
+pub(crate) fn rows_beyond(
+    chain: &ManifestChain,
+    (upkeep, clock): (&Upkeep, &Clock),
+    appended: &mut Appended,
+) -> Result<u64, Error> {
+    let live = chain.live();
+    let (mut count, oldest) = (
+        beyond_size(&live, upkeep),
+        upkeep.age_max().map(|age| unix_ms(clock.wall()).saturating_sub(millis(age))),
+    );
+    for (place, chunk) in live.iter().enumerate().filter(|_| oldest.is_some()) {
+        if appended.of(chain, chunk)?.is_some_and(|[first, last]| Some(first.min(last)) <= oldest) {
+            count = count.max(place + 1);
+        }
+    }
+    Ok(rows_in(live.into_iter().take(count)))
+}
+
+/// Returns how many of the first chunks are beyond the size.
+fn beyond_size(live: &[&Manifest], upkeep: &Upkeep) -> usize {
+    let bytes_max = upkeep.bytes_max().unwrap_or(u64::MAX);
+    let mut bytes: u64 = live.iter().map(|chunk| chunk.bytes()).sum();
+    let is_beyond = |chunk: &&&Manifest| {
+        let is_beyond = bytes > bytes_max;
+        bytes -= chunk.bytes();
+        // A chunk from before the bound was set may have most of the table.
+        is_beyond && bytes >= bytes_max / 2
+    };
+    live.iter().take(live.len().saturating_sub(1)).take_while(is_beyond).count()
 }

@@ -85,6 +85,16 @@ impl Graces {
         if let Some(epoch) = Epoch::read(chain.store(), number)? {
             remove_old_iceberg(chain.store(), epoch.mark())?;
             epoch.remove_dead(chain.store())?;
+        } else if !Epoch::is_emptied(chain.store(), number)? {
+            if over == self.waiting.len() {
+                return Err(Error::damaged(
+                    format!("epoch {number}"),
+                    "it is missing, so its dead files cannot be found",
+                ));
+            }
+            // Nothing was removed. The files go with those of the next epoch.
+            self.waiting.drain(..over);
+            return Ok(false);
         }
         self.waiting.drain(..over);
         self.swept = number;

@@ -9,14 +9,14 @@ use host::Clock;
 use crate::files::scratch::Scratch;
 use crate::files::shaped::{generation, is_pin_under_way};
 use crate::maintain::appended::Appended;
-use crate::maintain::expiry::Expirer;
+use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::graces::Graces;
 use crate::maintain::limits::{Limits, PARTS_OF_KEPT};
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
 use crate::maintain::tiers::{LAST_TIER, Piece, next_merge};
 use crate::plan::Plan;
 use crate::plan::upkeep::Upkeep;
-use crate::seal::pinning::take_back_pin;
+use crate::seal::pinning::{abandon, take_back_pin};
 use crate::seal::publishing::RACES_MAX;
 use crate::seal::resume_point::expect_dataset;
 
@@ -132,6 +132,15 @@ impl Keeper {
         self.guarded(|keeper| keeper.try_erase(records))
     }
 
+    /// Returns how many sealed rows are beyond these bounds now, and changes nothing. A chunk counts whole if its first row
+    /// is too old.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`].
+    pub fn rows_beyond(&mut self, upkeep: &Upkeep) -> Result<u64, Error> {
+        self.guarded(|keeper| rows_beyond(&keeper.chain, (upkeep, &keeper.clock), &mut keeper.appended))
+    }
+
     /// Returns how long the files stay that were dead when an epoch began. `None` when they are gone.
     pub fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
         let left = |end: Duration| end.saturating_sub(self.clock.monotonic());
@@ -212,7 +221,7 @@ impl Keeper {
         let newest = newest.map(|(_, sequence)| sequence);
         let (_, since) =
             *self.pin.insert(known.filter(|(before, _)| *before == newest).unwrap_or((newest, now)));
-        if now.saturating_sub(since) >= PIN_STILL_MAX {
+        if now.saturating_sub(since) >= PIN_STILL_MAX && !abandon(&mut self.chain, &self.clock)? {
             take_back_pin(&self.plan, &mut self.chain)?;
         }
         Ok(is_pin_under_way(&self.chain))

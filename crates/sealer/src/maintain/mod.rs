@@ -3,11 +3,14 @@
 pub(crate) mod appended;
 pub(crate) mod audit;
 pub(crate) mod compact;
+pub(crate) mod copy;
 pub(crate) mod expiry;
 pub(crate) mod graces;
 pub(crate) mod keeper;
 mod limits;
 pub(crate) mod loss;
+pub(crate) mod mending;
+pub(crate) mod numbers;
 pub(crate) mod rewrite;
 pub(crate) mod steady_time;
 pub(crate) mod tiers;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::seal::publishing::unix_ms;
 
-const FOLDER: &str = "upkeep";
+pub(crate) const FOLDER: &str = "upkeep";
 const NOTE: &str = "upkeep/clock.json";
 const NOTE_BYTES_MAX: u64 = 1024;
 
@@ -37,6 +37,10 @@ pub fn accept_clock(store: &Store) -> Result<(), Error> {
 }
 
 impl SteadyTime {
+    pub(crate) fn is_noted(store: &Store) -> Result<bool, Error> {
+        Ok(store.place().get(NOTE, NOTE_BYTES_MAX)?.is_some())
+    }
+
     /// Advances the time, and returns it in milliseconds since 1970. Nobody can tell a jump from a pause between two
     /// processes, so `pause_max` is the most that counts of one.
     pub(crate) fn advance(

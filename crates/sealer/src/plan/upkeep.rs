@@ -40,6 +40,12 @@ impl Upkeep {
             .min()
     }
 
+    /// Returns whether these bounds can remove a row that the other ones keep.
+    pub fn is_stricter_than(&self, other: &Upkeep) -> bool {
+        self.age_max().unwrap_or(Duration::MAX) < other.age_max().unwrap_or(Duration::MAX)
+            || self.bytes_max().unwrap_or(u64::MAX) < other.bytes_max().unwrap_or(u64::MAX)
+    }
+
     pub(crate) fn bytes_max(&self) -> Option<u64> {
         self.expire
             .iter()

@@ -12,6 +12,7 @@ use crate::files::scratch::Scratch;
 use crate::iceberg::dataset::PartFiles;
 use crate::plan::Plan;
 use crate::read::objects::unkept;
+use crate::rows::stretches::stretches;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::Walk;
 use crate::seal::resume_point::ResumePoint;
@@ -126,7 +127,7 @@ impl Head {
         };
         let last =
             self.earlier.first().and_then(|part| part.first.previous()).map_or(last, |end| end.min(last));
-        let (last, bytes) = measure(log, first, last)?;
+        let (last, bytes) = measure(&self.ground.plan, log, first, last)?;
         let part = self.ground.make(log, (first, walk), (last, bytes), scratch)?;
         self.parts.truncate(self.parts.len() - usize::from(open.is_some()));
         self.push(Arc::new(part));
@@ -220,9 +221,9 @@ impl Ground {
 }
 
 /// Returns the last record of a part that begins with `first`, and the size of the part.
-fn measure(log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
+fn measure(plan: &Plan, log: &Reader, first: TransId, last: TransId) -> Result<(TransId, u64), Error> {
     let mut bytes = 0;
-    for batch in log.batches(first..=last) {
+    for batch in stretches((plan, log), log.batches(first..=last), last.next()) {
         for record in batch.map_err(|error| trimmed(first, error))?.records() {
             bytes += record.bytes.len() as u64 + RECORD_BYTES;
             if bytes >= PART_BYTES_MAX {

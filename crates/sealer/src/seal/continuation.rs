@@ -148,7 +148,10 @@ fn proof(
 fn copy_of_last(head: &Manifest, log: &Reader) -> Result<Option<TransId>, Error> {
     let sealed = TransId::new(head.last_transid).unwrap_or(TransId::FIRST);
     for batch in log.batches(..) {
-        let batch = batch?;
+        let batch = match batch {
+            Err(rtrans::Error::Corrupt(_)) => continue,
+            batch => batch?,
+        };
         let mut records = batch.records();
         if let Some(copy) =
             records.find(|one| record_digest(sealed, one.type_no, one.bytes) == head.last_record)

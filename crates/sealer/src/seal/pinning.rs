@@ -4,21 +4,66 @@
 //! replaces the last chunk. Until then tables show the replaced chunks and sealers go on in the old generation, so a
 //! crash changes nothing, and the next try begins anew.
 
-use std::slice;
 use std::sync::Arc;
+use std::{fmt, slice};
 
-use chunk_store::{Error, Manifest, ManifestChain, Summary};
-use rtrans::RecordRef;
+use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
+use host::Clock;
 
 use crate::files::front::Front;
-use crate::files::shaped::{Shaped, generation, is_torn};
+use crate::files::shaped::{Shaped, generation, is_pin_under_way, is_torn, made_by_pin};
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 
+/// Can stop a pin that writes all rows again.
+pub trait PinGuard: fmt::Debug + Send + Sync {
+    /// Is asked before a chunk of so many bytes is written.
+    ///
+    /// # Errors
+    /// Says why the pin has to stop. The sealer's step fails with this error.
+    fn expect_may_write(&self, bytes: u64) -> Result<(), Error>;
+}
+
+/// Gives up a pin that is not finished, and removes the files that it has written. The table keeps the chunks that it
+/// shows, so this needs no room. Returns false if there is no such pin, or if a loss has taken one of these chunks.
+///
+/// A sealer whose plan has the pin begins it anew.
+///
+/// # Errors
+/// [`Error::Store`], [`Error::Damaged`]. The call can be repeated.
+pub fn abandon_pin(store: &Store, clock: &Clock) -> Result<bool, Error> {
+    abandon(&mut ManifestChain::of(store), clock)
+}
+
+pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, Error> {
+    for _ in 0..RACES_MAX {
+        chain.refresh()?;
+        if !is_pin_under_way(chain) || is_torn(chain) {
+            return Ok(false);
+        }
+        let made: Vec<Manifest> = made_by_pin(chain).into_iter().cloned().collect();
+        if made.iter().any(|chunk| chunk.sequence < chain.mark()) {
+            return Ok(false);
+        }
+        if chain.take_back(made.iter().map(|chunk| chunk.chunk.clone()).collect(), clock)? {
+            // No table has shown them, so they need no grace. Their directories are of an epoch that is over.
+            return made
+                .iter()
+                .try_for_each(|chunk| chain.store().place().remove_folder(&chunk.path))
+                .map(|()| true);
+        }
+    }
+    Err(overtaken())
+}
+
 /// Gives the table each pin of the plan that it lacks. Pins that only the table has stay. A [torn](is_torn) table
 /// is made whole first.
-pub(crate) fn apply_pins(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
+pub(crate) fn apply_pins(
+    plan: &Plan,
+    chain: &mut ManifestChain,
+    guard: Option<&dyn PinGuard>,
+) -> Result<(), Error> {
     if is_torn(chain) {
         take_back_pin(plan, chain)?;
     }
@@ -32,43 +77,47 @@ pub(crate) fn apply_pins(plan: &Plan, chain: &mut ManifestChain) -> Result<(), E
         }
         let shape = Arc::make_mut(&mut shaped.shape);
         if lacking.into_iter().fold(false, |concerns_rows, pin| shape.pin(pin) | concerns_rows) {
-            rewrite(plan, chain, shaped)?;
+            rewrite(plan, chain, shaped, guard)?;
         } else {
             let rows = (chain.store().read_file(&last, &shaped.file)?, rows_in(&last, &shaped));
-            publish(plan, chain, &last, (rows, &shaped))?;
+            draft(plan, chain, &last, (rows, &shaped))?.replace(plan, chain, slice::from_ref(&last))?;
         }
     }
     Err(overtaken())
 }
 
-/// Takes back a pin that somebody has begun to apply, and that nobody finishes. The table keeps the shape that it shows.
+/// Takes back a pin that cannot be [abandoned](abandon_pin), by making all rows again with the shape that the table shows.
 pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
     let shown = chain.last_live().map(|last| Shaped::of(chain.store(), last)).transpose()?.flatten();
-    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped))
+    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, None))
 }
 
-/// Makes all rows again in a new generation, beginning with this shape. Returns early if another process applies pins too.
-fn rewrite(plan: &Plan, chain: &mut ManifestChain, mut shaped: Shaped) -> Result<(), Error> {
+/// Makes all rows again in a new generation, beginning with this shape. Returns early if another process applies pins too,
+/// or has abandoned this one.
+fn rewrite(
+    plan: &Plan,
+    chain: &mut ManifestChain,
+    mut shaped: Shaped,
+    guard: Option<&dyn PinGuard>,
+) -> Result<(), Error> {
     Arc::make_mut(&mut shaped.shape).forget_counts();
     shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
-    let (mut next, mut races) = (0, 0);
+    let (mut next, mut races, mut epoch) = (0, 0, None);
     while let Some(chunk) =
         chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
     {
         let (chunk, store) = (chunk.clone(), chain.store());
         let Some(own) = Shaped::of(store, &chunk)? else { break };
         let bytes = store.read_file(&chunk, &own.file)?;
-        let (rows, after, ()) = shaped.encode(|filling| {
-            for records in own.records(bytes.clone())? {
-                for record in &records? {
-                    let (id, type_no, appended_at) = (record.id, record.type_no, record.appended_at);
-                    filling.add(RecordRef { id, type_no, appended_at, bytes: &record.bytes })?;
-                }
-            }
-            Ok(())
-        })?;
-        if publish(plan, chain, &chunk, (rows, &after))? {
-            (next, shaped) = (chunk.last_transid + 1, after);
+        let (rows, after, ()) = shaped.encode(|filling| filling.add_all(own.records(bytes.clone())?))?;
+        guard.map_or(Ok(()), |guard| guard.expect_may_write(rows.0.len() as u64))?;
+        let mut draft = draft(plan, chain, &chunk, (rows, &after))?;
+        // A later epoch may have taken back the chunks before this one.
+        draft.only_in_epoch = epoch;
+        if draft.replace(plan, chain, slice::from_ref(&chunk))?.is_some() {
+            (next, shaped, epoch) = (chunk.last_transid + 1, after, epoch.or(Some(chain.epoch())));
+        } else if epoch.is_some_and(|epoch| epoch != chain.epoch()) {
+            break;
         } else if races == RACES_MAX {
             return Err(overtaken());
         } else {
@@ -79,19 +128,19 @@ fn rewrite(plan: &Plan, chain: &mut ManifestChain, mut shaped: Shaped) -> Result
     Ok(())
 }
 
-/// Returns false if another writer has replaced the chunk first.
-fn publish(
+/// Returns the chunk that is to take the place of another one.
+fn draft(
     plan: &Plan,
-    chain: &mut ManifestChain,
+    chain: &ManifestChain,
     chunk: &Manifest,
     (rows, shaped): ((bytes::Bytes, u64), &Shaped),
-) -> Result<bool, Error> {
+) -> Result<Draft, Error> {
     assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
     let (mut manifest, summary) =
         (chunk.clone(), chain.summary(chunk).map(|summary| Summary::clone(summary)));
     let files = with_shape(&mut manifest, &Front::default(), rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
-    Ok(Draft::new(manifest, files, summary).replace(plan, chain, slice::from_ref(chunk))?.is_some())
+    Ok(Draft::new(manifest, files, summary))
 }
 
 fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {

@@ -24,11 +24,13 @@ pub(crate) struct Draft {
     summary: Option<Summary>,
     /// The epoch in which its files were written, and their directory.
     written: Option<(u64, String)>,
+    /// If set, it replaces nothing once another epoch than this one has begun.
+    pub(crate) only_in_epoch: Option<u64>,
 }
 
 impl Draft {
     pub(crate) fn new(manifest: Manifest, files: Files, summary: Option<Summary>) -> Draft {
-        Draft { manifest, files, front: Front::default(), summary, written: None }
+        Draft { manifest, files, front: Front::default(), summary, written: None, only_in_epoch: None }
     }
 
     pub(crate) fn with_front(self, front: Front) -> Draft {
@@ -80,7 +82,7 @@ impl Draft {
     ) -> Result<Option<Manifest>, Error> {
         self.manifest.replaces = run.iter().map(|chunk| chunk.chunk.clone()).collect();
         for _ in 0..RACES_MAX {
-            if !is_still_live(chain, run)? {
+            if !is_still_live(chain, run)? || self.only_in_epoch.is_some_and(|epoch| epoch != chain.epoch()) {
                 return Ok(None);
             }
             if self.write_files(plan, chain)? && self.publish(chain)? {

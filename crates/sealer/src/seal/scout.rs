@@ -1,6 +1,6 @@
 //! `Scout`: reads ahead over the final records of a log, to find where the next chunk ends.
 
-use chunk_store::{Error, record_digest, slowest_relay};
+use chunk_store::{Error, is_given_up, record_digest, slowest_relay};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use host::Clock;
 use rtrans::{Likeness, Place, Reader, Record, RecordRef, TransId};
 
 use crate::plan::{Finality, Late, Numbering, Pending, Plan};
+use crate::rows::stretches::stretches;
 use crate::rows::trial::Misfits;
 use crate::rows::walk::{Walk, document_to_walk, keys_to_walk};
 use crate::seal::sealing::{Base, trimmed};
@@ -57,7 +58,9 @@ pub(crate) struct Scout {
 pub(crate) fn has_record(log: &Reader, place: Place, id: TransId, digest: &str) -> bool {
     let is_same = |record: Record| record_digest(id, record.type_no, &record.bytes) == digest;
     log.look(place).is_ok_and(|likeness| likeness == Likeness::Same)
-        && log.read(place.id).is_ok_and(|record| record.is_some_and(is_same))
+        && log
+            .read(place.id)
+            .map_or_else(|_| is_given_up(log, place.id..=place.id), |record| record.is_some_and(is_same))
 }
 
 impl Scout {
@@ -163,7 +166,7 @@ impl Scout {
         let is_each_final = plan.numbering == Numbering::OnePerBlock
             && plan.finality == Finality::Lag(0)
             && plan.parent.is_none();
-        let mut batches = log.batches(self.next..).in_passing();
+        let mut batches = stretches((plan, log), log.batches(self.next..).in_passing(), log.next_id());
         while !self.is_over(plan, mark)
             && let Some(batch) = batches.next()
         {

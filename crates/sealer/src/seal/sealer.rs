@@ -1,8 +1,10 @@
 //! `Sealer`: the loop that makes chunks of the final records of a log, and publishes each chunk once.
 
 use chunk_store::{
-    Error, Halt, Manifest, ManifestChain, Origin, Role, Store, Summary, open_consumer, record_digest,
+    Error, Halt, Manifest, ManifestChain, Origin, Role, Store, Summary, is_given_up, open_consumer,
+    record_digest,
 };
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::Clock;
@@ -14,7 +16,7 @@ use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
 use crate::rows::untaken::Untaken;
-use crate::seal::pinning::apply_pins;
+use crate::seal::pinning::{PinGuard, apply_pins};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
@@ -85,6 +87,7 @@ pub struct Sealer {
     stepped_at: Option<Duration>,
     checks_store: bool,
     questions_first: bool,
+    pin_guard: Option<Arc<dyn PinGuard>>,
     /// The last record to seal, if the log is taken as complete.
     end: Option<TransId>,
     /// The records that the last chunk rejected.
@@ -138,6 +141,7 @@ impl Sealer {
             stepped_at: None,
             checks_store: true,
             questions_first: false,
+            pin_guard: None,
             end: None,
             rejected: None,
             untaken: None,
@@ -148,6 +152,13 @@ impl Sealer {
     #[must_use]
     pub fn trusting_store(mut self) -> Sealer {
         self.checks_store = false;
+        self
+    }
+
+    /// Asks a guard before each chunk that a pin writes again.
+    #[must_use]
+    pub fn guarding_pins(mut self, guard: Arc<dyn PinGuard>) -> Sealer {
+        self.pin_guard = Some(guard);
         self
     }
 
@@ -400,7 +411,8 @@ impl Sealer {
                 .foresee(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
             // This happens once, so that two sealers with different pins do not take turns for ever.
-            apply_pins(&self.plan, &mut self.chain).map_err(|error| unless_removed(&self.chain, error))?;
+            apply_pins(&self.plan, &mut self.chain, self.pin_guard.as_deref())
+                .map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
         }
         self.find_resume_point()
@@ -507,7 +519,11 @@ impl Sealer {
         self.reader.expect_kept(last.id, self.began)?;
         let (id, likeness) = (last.id, self.reader.look(last)?);
         let digest = |record: Record| record_digest(resume.to_store(id), record.type_no, &record.bytes);
-        match self.reader.read(id)?.map(digest) {
+        let read = self.reader.read(id);
+        if read.is_err() && likeness == Likeness::Same && is_given_up(&self.reader, id..=id) {
+            return Ok(());
+        }
+        match read?.map(digest) {
             Some(digest) if likeness == Likeness::Same && digest == manifest.last_record => Ok(()),
             _ => Err(Halt::LogDiffers { sealed: id, last: self.reader.last() }.into()),
         }

@@ -11,6 +11,7 @@ use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
 use crate::files::shaped::{self, Shaped};
 use crate::plan::{Layout, Numbering, Plan};
+use crate::rows::stretches::{Stretch, stretches};
 use crate::rows::tables::{Filled, Row, Tables};
 use crate::rows::trial::{Times, Trial};
 use crate::rows::untaken::{Taken, Untaken};
@@ -125,7 +126,10 @@ pub(crate) fn make_from(
             Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
         })?;
         let trial = trial_of(&manifest);
-        assert_eq!(rows.1, trial.records, "a table that shapes itself has one row for each record");
+        assert!(
+            rows.1 == trial.records || !log.gaps()?.is_empty(),
+            "a table that shapes itself has one row for each record"
+        );
         let files = with_shape(&mut manifest, &Front::default(), rows, &shaped);
         walk.shape = Some(shaped.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
@@ -194,8 +198,9 @@ fn each_row(
     let (first, keys) = (base.next(), keys(plan));
     let mut blocks: Option<(u64, u64)> = None;
     let (mut gaps, mut last_record, mut next) = (Vec::new(), None, first);
-    for batch in log.batches(first..=last).in_passing() {
-        for record in batch.map_err(|error| trimmed(first, error))?.records() {
+    for stretch in stretches((plan, log), log.batches(first..=last).in_passing(), last.next()) {
+        let stretch = stretch.map_err(|error| trimmed(first, error))?;
+        for record in stretch.records() {
             // The manifest names only the first and the last record, and the log is trimmed by it.
             assert_eq!(record.id, next, "the records of a chunk have ids without holes");
             next = next.next();
@@ -207,7 +212,9 @@ fn each_row(
             }
             blocks = Some((first_block, placed.block));
             let stored = RecordRef { id: base.resume.to_store(record.id), ..record };
-            each(Row { placed: &placed, record: stored, document: &document })?;
+            if let Stretch::Read(_) = stretch {
+                each(Row { placed: &placed, record: stored, document: &document })?;
+            }
             if record.id == last {
                 last_record = Some(record_digest(stored.id, stored.type_no, stored.bytes));
             }

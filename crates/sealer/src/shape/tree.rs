@@ -148,6 +148,21 @@ impl Shape {
         pin
     }
 
+    /// Returns whether the table has this pin.
+    pub fn has_pin(&self, pin: &Pin) -> bool {
+        self.pins.contains(pin)
+    }
+
+    /// Returns the pin that the table has for a path.
+    pub fn pin_at(&self, path: &str) -> Option<&Pin> {
+        self.pins.iter().find(|pin| pin.path() == path)
+    }
+
+    /// Returns whether a pin would have all rows written again.
+    pub fn is_rewritten_by(&self, pin: &Pin) -> bool {
+        !self.has_pin(pin) && self.clone().pin(pin)
+    }
+
     /// Takes a pin. Returns whether that concerns the rows so far, which then have to be made again, beginning with
     /// [`Shape::forget_counts`]. Every name stays.
     pub(crate) fn pin(&mut self, pin: &Pin) -> bool {

@@ -1,0 +1,84 @@
+//! `Answer`: what a failed request says about its object. Pure.
+//!
+//! Only the store's own word counts. A proxy without a backend answers 404 to everything, and S3 answers 409 to a
+//! conditional write that it has not judged yet. The library takes these for "absent" and "exists".
+
+use std::error::Error as _;
+
+use buckets::Reason;
+use object_store::Error;
+use object_store::client::{HttpError, HttpErrorKind};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// The store has no object of this name.
+    Absent,
+    /// Somebody has answered 404 without saying what is missing.
+    BareNotFound,
+    /// The store has an object of this name, and has kept it.
+    Exists,
+    /// Another write of this name was under way. Either of the two may have won, or neither.
+    Contended,
+    /// The connection ended before the answer. The request may have had its effect.
+    Cut,
+    /// Any other failure.
+    Failed,
+}
+
+impl Answer {
+    pub(crate) fn of(error: &Error) -> Answer {
+        let reason = Reason::of(error);
+        match (error, reason.status(), reason.code()) {
+            // A client without HTTP has no status.
+            (Error::NotFound { .. }, None, None)
+            | (Error::NotFound { .. }, _, Some("NoSuchKey" | "BlobNotFound")) => Answer::Absent,
+            (_, Some(404), code) if !matches!(code, Some("NoSuchBucket" | "ContainerNotFound")) => {
+                Answer::BareNotFound
+            }
+            (_, _, Some("BlobAlreadyExists")) => Answer::Exists,
+            // Some stores accept one write per second to a name.
+            (_, Some(409 | 429), _) => Answer::Contended,
+            (Error::AlreadyExists { .. } | Error::Precondition { .. }, ..) => Answer::Exists,
+            _ if is_cut(error) => Answer::Cut,
+            _ => Answer::Failed,
+        }
+    }
+}
+
+fn is_cut(error: &Error) -> bool {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    // A transparent error hides its own type, but not that of its cause.
+    let is_closed = |cause: &std::io::Error| {
+        use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        matches!(cause.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
+    };
+    causes.any(|cause| {
+        let kind = cause.downcast_ref::<HttpError>().map(HttpError::kind);
+        matches!(kind, Some(HttpErrorKind::Request | HttpErrorKind::Interrupted))
+            || cause.downcast_ref().is_some_and(is_closed)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_counts_only_with_the_code_of_the_store() {
+        let source = |status: u16, code: &str| format!("status code: {status} X: <Code>{code}</Code>").into();
+        let not_found =
+            |code| Answer::of(&Error::NotFound { path: String::new(), source: source(404, code) });
+        assert_eq!(
+            ["NoSuchKey", "BlobNotFound", "no route", "NoSuchBucket"].map(not_found),
+            [Answer::Absent, Answer::Absent, Answer::BareNotFound, Answer::Failed]
+        );
+        let exists = |(status, code)| {
+            Answer::of(&Error::AlreadyExists { path: String::new(), source: source(status, code) })
+        };
+        assert_eq!(
+            [(412, "PreconditionFailed"), (409, "BlobAlreadyExists"), (409, "ConditionalRequestConflict")]
+                .map(exists),
+            [Answer::Exists, Answer::Exists, Answer::Contended]
+        );
+    }
+}

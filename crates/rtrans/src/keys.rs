@@ -1,0 +1,68 @@
+//! `Keys`: the last appends that had a key. Pure.
+
+use std::collections::VecDeque;
+
+use crate::append_key::KeyedAppend;
+
+/// How many keys of each kind are remembered: enough for those that were under way when a server stopped.
+const KEYS_MAX: usize = 1024;
+
+/// How many appends of one series are remembered. Kafka's clients have five under way at most.
+const OF_SERIES_MAX: usize = 8;
+
+/// Both lists have the oldest append first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Keys {
+    single: VecDeque<KeyedAppend>,
+    in_series: VecDeque<(u64, KeyedAppend)>,
+}
+
+impl Keys {
+    pub(crate) fn add(&mut self, append: KeyedAppend) {
+        let Some((series, _)) = append.key.series() else {
+            let is_full = self.single.len() == KEYS_MAX;
+            self.single.pop_front_if(|_| is_full);
+            return self.single.push_back(append);
+        };
+        let mut own = self.in_series.iter().enumerate().rev().filter(|(_, (of, _))| *of == series);
+        let oldest = own.nth(OF_SERIES_MAX - 1).map(|(place, _)| place);
+        if let Some(place) = oldest.or((self.in_series.len() == KEYS_MAX).then_some(0)) {
+            self.in_series.remove(place);
+        }
+        self.in_series.push_back((series, append));
+    }
+
+    /// Forgets the appends after a record, so that they can be appended again.
+    pub(crate) fn roll_back(&mut self, after: u64) {
+        self.single.retain(|append| append.first.get() <= after);
+        self.in_series.retain(|(_, append)| append.first.get() <= after);
+    }
+
+    /// Returns all appends in the order of their records.
+    pub(crate) fn all(&self) -> Vec<KeyedAppend> {
+        let of_series = self.in_series.iter().map(|(_, append)| append);
+        let mut all: Vec<KeyedAppend> = self.single.iter().chain(of_series).copied().collect();
+        all.sort_by_key(|append| append.first);
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::append_key::AppendKey;
+    use crate::ids::TransId;
+
+    #[test]
+    fn a_busy_series_pushes_out_neither_a_single_key_nor_a_quiet_series() {
+        let append = |key, id| KeyedAppend { key, first: TransId::new(id).unwrap(), count: 1 };
+        let mut keys = Keys::default();
+        keys.add(append(AppendKey { key: [1; 16], digest: 2 }, 1));
+        keys.add(append(AppendKey::in_series(7, [0; 6]), 2));
+        (3..3000).for_each(|id| keys.add(append(AppendKey::in_series(8, [0; 6]), id)));
+        let firsts = |keys: &Keys| keys.all().iter().map(|append| append.first.get()).collect::<Vec<_>>();
+        assert_eq!(firsts(&keys), [1, 2].into_iter().chain(2992..3000).collect::<Vec<_>>());
+        (3000..5000).for_each(|id| keys.add(append(AppendKey::in_series(id, [0; 6]), id)));
+        assert_eq!(firsts(&keys), [1].into_iter().chain(3976..5000).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,50 @@
+//! Ids that have no record: those before the beginning of a log that continues another one, and those of damaged
+//! records that were given up.
+
+use crate::control::Control;
+use crate::error::Error;
+use crate::ids::TransId;
+use crate::log::Log;
+use crate::store::Store;
+
+impl Log {
+    /// Lets a new log give this id to its first record, durably. The earlier ids count as trimmed.
+    ///
+    /// ```
+    /// use rtrans::{Log, Options, TransId, TypeNo};
+    ///
+    /// # let place = tempfile::tempdir()?;
+    /// let log = Log::open(place.path(), Options::default())?;
+    /// log.begin_at(TransId::new(101).unwrap())?;
+    /// assert_eq!(log.append(TypeNo(0), b"continued")?.get(), 101);
+    /// # Ok::<(), rtrans::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1, and if anything was written to the log; those of [`Log::append`].
+    pub fn begin_at(&self, first: TransId) -> Result<(), Error> {
+        self.expect_controls()?;
+        self.inner.commit.without_appends(|store| match store {
+            Store::Format2(writer) => writer.begin_at(first.get()),
+            Store::Format1(_) => Ok(()),
+        })
+    }
+
+    /// Gives up damaged records as a [repair](crate::repair) does, durably, while the log stays open. They are among the
+    /// [gaps](crate::Reader::gaps) then.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1, and if the first or the last of them can be read; those of [`Log::append`].
+    pub fn give_up(&self, first: TransId, last: TransId) -> Result<(), Error> {
+        self.expect_controls()?;
+        if ![first, last].into_iter().all(|id| matches!(self.read(id), Err(Error::Corrupt(_)))) {
+            return Err(Error::Unsupported {
+                what: "giving up records that are not damaged",
+                instead: "check the log again",
+            });
+        }
+        self.inner
+            .commit
+            .with_store(|store| store.note(Control::Lost { first: first.get(), last: last.get() }))
+    }
+}

@@ -1,0 +1,51 @@
+//! `copy_table`: a copy of a store as it was at one moment, while sealers and keepers go on.
+
+use std::collections::HashSet;
+
+use chunk_store::{Error, Manifest, ManifestChain, Store};
+
+use crate::files::shaped::shown_chunks;
+use crate::maintain::steady_time::FOLDER;
+use crate::seal::publishing::RACES_MAX;
+
+/// Makes another store equal to that of a table that shapes itself, and returns the chain that was copied. Each file is
+/// checked against its digest. A second call copies only the chunks that are new. Nobody else may use the other store.
+///
+/// # Errors
+/// [`Error::Damaged`] if the table has lost a file; those of both stores.
+pub fn copy_table(from: &Store, to: &Store) -> Result<ManifestChain, Error> {
+    let mut chain = ManifestChain::of(from);
+    for _ in 0..RACES_MAX {
+        chain.copy_to(to)?;
+        let needed: Vec<&Manifest> = chain.live().into_iter().chain(shown_chunks(&chain)?).collect();
+        match needed.iter().try_for_each(|chunk| copy_chunk(chunk, from, to)) {
+            // The copy has taken longer than the grace.
+            Err(Error::Damaged { name, .. }) if is_dead(&name, &chain)? => continue,
+            copied => copied?,
+        }
+        let needed: HashSet<&str> = needed.iter().map(|chunk| chunk.path.as_str()).collect();
+        let copied = to.place().folders("chunks")?.into_iter().map(|name| format!("chunks/{name}"));
+        copied
+            .filter(|path| !needed.contains(path.as_str()))
+            .try_for_each(|path| to.place().remove_folder(&path))?;
+        for name in ["clock", "limits"].map(|note| format!("{FOLDER}/{note}.json")) {
+            from.place().get(&name, u64::MAX)?.map_or(Ok(()), |bytes| to.place().put(&name, bytes))?;
+        }
+        return Ok(chain);
+    }
+    let what = "copying the table: its files were replaced all the time".to_owned();
+    Err(Error::Store { what, is_transient: true })
+}
+
+fn copy_chunk(chunk: &Manifest, from: &Store, to: &Store) -> Result<(), Error> {
+    let there = to.place().list(&chunk.path, "")?;
+    let mut missing = chunk.files.keys().filter(|file| !there.contains(file));
+    missing.try_for_each(|file| to.place().put(&chunk.object_name(file), from.read_file(chunk, file)?))
+}
+
+/// Returns whether the table no longer needs a file that it needed in an earlier state of its chain.
+fn is_dead(name: &str, before: &ManifestChain) -> Result<bool, Error> {
+    let mut chain = before.clone();
+    chain.refresh()?;
+    Ok(!chain.live().into_iter().chain(shown_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))
+}

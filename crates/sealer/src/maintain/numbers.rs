@@ -1,0 +1,88 @@
+//! Keeps the numbers of a table that shapes itself equal to the ids of its log.
+
+use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
+use host::Clock;
+use rtrans::{Reader, TransId};
+
+use crate::files::field_ids::FieldIds;
+use crate::files::front::Front;
+use crate::files::shaped::{Shaped, shown_chunks};
+use crate::plan::Plan;
+use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
+use crate::seal::sealing::{set_id_and_path, with_shape};
+
+/// Gives up the numbers of records that a log has trimmed and its table has lost, by a chunk without rows. The log's first
+/// record then follows the table with its own id. Call it only for a log that has continued the table with equal numbers.
+///
+/// # Errors
+/// Those of the store and the log. The call can be repeated.
+pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<(), Error> {
+    let mut chain = ManifestChain::of(store);
+    for _ in 0..RACES_MAX {
+        chain.refresh()?;
+        let origin = Origin::of(&mut chain)?;
+        let behind =
+            chain.head().zip(log.first_id().previous()).filter(|(head, last)| head.last_transid < last.get());
+        let Some((head, last)) = behind else { return Ok(()) };
+        let mut field_ids = FieldIds::default();
+        field_ids.begin_shape(&chain, plan)?;
+        let Some(shaped) = field_ids.shaped else { return Ok(()) };
+        let mut manifest = Manifest {
+            first_block: head.last_block + 1,
+            first_transid: head.last_transid + 1,
+            last_block: head.last_block + (last.get() - head.last_transid),
+            last_record: blake3::hash(&last.get().to_le_bytes()).to_string(),
+            last_transid: last.get(),
+            replaces: Vec::new(),
+            ..head.clone()
+        };
+        let (rows, shaped, ()) = shaped.encode(|_| Ok(()))?;
+        let files = with_shape(&mut manifest, &Front::default(), rows, &shaped);
+        set_id_and_path(plan, &mut manifest, 0)?;
+        let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
+        let mut draft = Draft::new(manifest, files, Some(summary));
+        if draft.write_files(plan, &mut chain)? {
+            origin.note(store, &draft.manifest, log, log.place(last))?;
+            if draft.publish(&mut chain)? {
+                return origin.forget(store);
+            }
+        }
+    }
+    let what = format!("giving up lost numbers: other writers were first {RACES_MAX} times");
+    Err(Error::Store { what, is_transient: true })
+}
+
+/// Returns the first record of a log from which on the table's numbers differ from its ids by the same amount as at the
+/// first unsealed record, which has these two numbers. Rows and records are compared by their times.
+///
+/// # Errors
+/// Those of the store and the log.
+pub fn first_in_step(
+    log: &Reader,
+    store: &Store,
+    [in_log, in_store]: [TransId; 2],
+) -> Result<TransId, Error> {
+    let (mut chain, mut first) = (ManifestChain::of(store), in_log);
+    chain.refresh()?;
+    let id_of = |number: TransId| {
+        let id = TransId::new((number.get() + in_log.get()).checked_sub(in_store.get())?);
+        id.filter(|id| *id >= log.first_id())
+    };
+    for chunk in shown_chunks(&chain)?.into_iter().rev() {
+        let Some(shaped) = Shaped::of(store, chunk)? else { break };
+        let (mut in_step_from, mut is_whole) = (None, true);
+        for rows in shaped.records(store.read_file(chunk, &shaped.file)?)? {
+            for row in rows?.iter().filter(|row| row.id < in_store) {
+                let record = id_of(row.id).and_then(|id| log.read(id).ok()?);
+                let same = record.filter(|record| record.appended_at == row.appended_at);
+                is_whole &= same.is_some();
+                in_step_from = same.map(|record| in_step_from.unwrap_or(record.id));
+            }
+        }
+        first = in_step_from.unwrap_or(first);
+        if !is_whole {
+            break;
+        }
+    }
+    Ok(first)
+}
