@@ -118,6 +118,11 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations: {code: expiry_late, summary: "Old rows of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} stay, because the clock has jumped ahead"}
+      - alert: LogholdExpiryHeld
+        expr: loghold_stream_condition{code="expiry_held"} > 0 or on (job, instance) loghold_condition{code="expiry_held"} > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations: {code: expiry_held, summary: "No rows of {{ with $labels.stream }}the stream {{ . }}{{ else }}a stream{{ end }} on {{ $labels.instance }} expire, because its own bound has gone missing"}
       - alert: LogholdRelayStuck
         expr: loghold_stream_condition{code="relay_stuck"} > 0 or on (job, instance) loghold_condition{code="relay_stuck"} > 0
         for: 2m

@@ -250,6 +250,12 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Conda("garage=2.2"),
     },
     Prerequisite {
+        what: "minio",
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["minio", "--version"]),
+        install: Install::Conda("minio-server=2025.01"),
+    },
+    Prerequisite {
         what: "cargo-nextest",
         gate: Gate::Runner,
         probe: Probe::Succeeds(&["cargo-nextest", "--version"]),

@@ -188,8 +188,8 @@ impl Origin {
         match note.write(store, chunk) {
             Ok(name) => origin.notes.push((name, note)),
             // The credentials may not allow this write, which the first releases did not make. Then the log is
-            // recognized by the bytes of its record, which needs equal ids.
-            Err(error) if has_same_ids && !error.is_transient() => {}
+            // recognized by the bytes of its record, which needs equal ids. They wrote no later version of manifests.
+            Err(error) if has_same_ids && !error.is_transient() && chunk.version == 1 => {}
             Err(error) => return Err(error),
         }
         Ok(origin)

@@ -315,12 +315,17 @@ impl Store {
         let won = |(number, outcome): (usize, &Result<Created, Error>)| {
             matches!(outcome, Ok(Created::Now)).then_some(number)
         };
-        let winners: Vec<usize> = outcomes.iter().enumerate().filter_map(won).collect();
+        let mut winners: Vec<usize> = outcomes.iter().enumerate().filter_map(won).collect();
         // Two winners prove a fault, whatever the others report. With fewer, an error may be the cause.
         if winners.len() < 2
             && let Some(error) = outcomes.into_iter().find_map(Result::err)
         {
             return Err(error);
+        }
+        if winners.is_empty() {
+            // The winner's answer was lost, and its client has asked again.
+            let stored = self.place.get(name, PROBE_BYTES as u64)?;
+            winners.extend((0..WRITERS).find(|number| stored == Some(probe(*number))));
         }
         let refused = |what: String| Err(Error::StoreRefused { what });
         let [winner] = winners.as_slice() else {

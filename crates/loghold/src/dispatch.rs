@@ -6,7 +6,7 @@ use crate::args::log::LogCommand;
 use crate::args::settings::Settings;
 use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, OutputFormat};
 use crate::commands::{
-    apply, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
+    apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
 };
 use crate::process::exit::{Failure, Outcome};
 use crate::{config, server};
@@ -34,6 +34,7 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
         Command::Tail(arguments) => stream::tail::run(&arguments, &settings),
         Command::Streams(server) => stream::list::run(&server, &settings),
         Command::Stream(command) => stream::run(&command, &settings),
+        Command::Backup(arguments) => backup::run(&arguments, &settings),
         Command::Chunk(command) => chunk::run(command, settings),
         Command::Apply(arguments) => apply::run(arguments, &settings),
         Command::Files(arguments) => chunk::run(ChunkCommand::Files(arguments), settings),

@@ -31,6 +31,8 @@ pub enum Concern {
     UpkeepFailing,
     /// Old rows stay, because the machine's clock has jumped ahead.
     ExpiryLate,
+    /// No rows expire, because the stream's own bound has gone missing, and the general one is stricter.
+    ExpiryHeld,
     /// A relay has records to send, and confirms none.
     RelayStuck,
     /// A consumer has records to read, and does not move.

@@ -29,7 +29,7 @@ mod tests {
     use sealer::{Error, Plan, Scratch, Store, Upkeep};
 
     use crate::{
-        Change, Concern, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings,
+        Concern, Event, Home, Keep, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings,
     };
 
     #[derive(Debug)]
@@ -82,13 +82,17 @@ mod tests {
 
     #[test]
     fn work_on_a_log_that_crashes_is_a_condition_until_it_succeeds() {
-        let trim: fn(&Stream) = |stream| stream.take_trim(Change::Retain);
+        let trim: fn(&Stream) = Stream::retain;
         for (turn, concern) in [(trim, Concern::LogNotTrimmed), (Stream::take_look, Concern::LogFailed)] {
             let (disk, time) = (SimDisk::new(1).disk(), Arc::new(CrashingClock::default()));
             drop(rtrans::Log::open_on(&disk, &Clock::system(), rtrans::Options::default()).unwrap());
             let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
             let clock = Clock::custom(Arc::<CrashingClock>::clone(&time));
             let stream = Stream::new(Home::Simulated(disk), &scratch, &clock);
+            stream.configure(StreamSettings {
+                keep: vec![Keep::parse("1d").unwrap()],
+                ..StreamSettings::default()
+            });
             let concerns = || stream.health().iter().map(|condition| condition.concern).collect::<Vec<_>>();
             time.0.store(true, Ordering::Relaxed);
             turn(&stream);
@@ -102,7 +106,7 @@ mod tests {
     #[test]
     fn a_turn_that_crashes_is_a_condition() {
         assert_eq!(concerns_after(Output::take_upkeep_turn), [Concern::UpkeepFailing]);
-        assert_eq!(concerns_after(Output::take_turn), [Concern::SealerFailing]);
+        assert_eq!(concerns_after(|output| output.take_turn(|| Ok(()))), [Concern::SealerFailing]);
         assert_eq!(concerns_after(Output::take_look), [Concern::TableFailing]);
     }
 }

@@ -1,5 +1,10 @@
 //! `Error`: why a call fails, with one kind for each reaction of a caller.
 
+use futures_util::future::BoxFuture;
+
+/// The outcome of a change that has begun. It has to be awaited.
+pub type Answer<T> = BoxFuture<'static, Result<T, Error>>;
+
 /// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
@@ -35,6 +40,18 @@ pub enum Error {
     /// The producer has sent batches of this later epoch already.
     #[error("the producer is in its epoch {0} already")]
     OldEpoch(u16),
+    /// Other records depend on the position of this consumer, and the caller may not move it.
+    #[error("the consumer {0} is a sealer or a relay")]
+    OwnConsumer(String),
+    /// The change would remove rows, and nobody has agreed to that.
+    #[error("{0}")]
+    Unconfirmed(String),
+    /// The change has begun, and was taken back.
+    #[error("{0}")]
+    TakenBack(String),
+    /// The disk has no room for the change.
+    #[error("{0}")]
+    NoRoom(String),
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),
@@ -61,6 +78,9 @@ pub enum Error {
     /// No stream has this name.
     #[error("{0}")]
     NoStream(String),
+    /// The store knows that this stream was removed, and the directory is from before that.
+    #[error("{0}")]
+    Superseded(String),
     /// Another stream has the table that this name stands for.
     #[error("{0}")]
     NameTaken(String),
@@ -84,6 +104,20 @@ pub enum Error {
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
         Error::Disk(error.to_string())
+    }
+}
+
+impl Error {
+    /// Returns the same as an error of a table's store, for the parts that know no other.
+    pub(crate) fn of_store(self) -> sealer::Error {
+        match self {
+            Error::Tables(error) => error,
+            Error::Log(error) => error.into(),
+            other => sealer::Error::Store {
+                is_transient: matches!(other, Error::Later(_) | Error::Disk(_)),
+                what: other.to_string(),
+            },
+        }
     }
 }
 

@@ -3,32 +3,37 @@
 //!
 //! | Where | What |
 //! |---|---|
-//! | [`Streams`] | the streams of a process by name, with one runtime and one budget of memory |
-//! | [`Stream`] | one log: [`Change`]s, [`Read`]s and its [`Condition`]s |
-//! | [`NamedStreams`] | the streams that producers make by sending to them, each with a table that shapes itself |
+//! | [`Streams`] | all streams of a process, and the one door by which a [`Change`] reaches them |
+//! | [`Stream`] | one log with its tables: [`Read`]s, [`Figures`] and its [`Condition`]s |
+//! | [`Site`], [`Rules`], [`Setting`] | where the streams with a name are, and what holds for all and for one |
 //! | [`Output`] | the dataset that a plan makes of a stream: its snapshots, and its sealer |
 //! | [`Catalog`] | the tables of all streams and of all sealed stores, by name |
+//! | [`back_up`] | a copy of a directory whose daemon runs |
 //! | [`Error`] | why a call fails |
 
 mod catalog;
-mod change;
 mod condition;
 mod crash;
+mod door;
 mod error;
 mod file_check;
 mod log;
-mod named;
 mod output;
 mod progress;
+mod registry;
+mod site;
 mod stream;
-mod streams;
-mod tasks;
+mod task;
 
 pub use catalog::{Catalog, CatalogBucket, Namespace, path_in};
-pub use change::{Change, Changed};
 pub use condition::{Concern, Condition};
 pub use crash::unless_crashed;
-pub use error::Error;
+pub use door::consumers::{Commit, CommitGroup, Committed, ForgetGroup, GroupPosition, Join, Leave};
+pub use door::log::KeepForNow;
+pub use door::streams::{Make, Remove, Set};
+pub use door::tables::{AcceptLoss, CancelPins, Erase};
+pub use door::{Change, Needs, Pass, To};
+pub use error::{Answer, Error};
 pub use log::append::{Append, Appended, Form, RECORDS_MAX};
 pub use log::home::Home;
 pub use log::keep::Keep;
@@ -37,11 +42,24 @@ pub use log::read::{Read, Start};
 pub use log::record_ref::RecordRef;
 pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
-pub use named::{
-    Claimed, ERASED_MAX, Erasing, Expire, Figures, Identity, IfClaimed, NamedStream, NamedStreams, Rules,
-    SEALER, Site, TableCopies, expect_stream_name, parse_namespace, table_of,
-};
 pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
+pub use registry::Streams;
+pub use site::Site;
+pub use site::backup::{BackedUp, back_up};
+pub use site::claim::IfClaimed;
+pub use site::copies::TableCopies;
+pub use site::identity::{Claimed, Identity};
+pub use site::name::{SEALER, expect_stream_name, parse_namespace, table_of};
+pub use site::rules::{Expire, Rules};
+pub use site::settings::{InForce, Setting, Shown, Source};
+pub use stream::erasure::{ERASED_MAX, Erasing};
+pub use stream::figures::Figures;
+pub use stream::loss::Losses;
+pub use stream::settings::Consent;
+pub use stream::table::About;
 pub use stream::{Stream, StreamSettings};
-pub use streams::Streams;
-pub use tasks::Task;
+pub use task::Task;
+
+#[cfg(test)]
+#[path = "../tests/unit/simulation/mod.rs"]
+mod simulation;

@@ -251,6 +251,7 @@ mod tests {
             "crates/rtrans/",
             "crates/sealer/",
             "crates/service/tests/joint/",
+            "crates/streams/tests/unit/simulation/",
             "crates/data-manager/tests/unit/",
             "crates/data-manager/tests/it/model",
         ];

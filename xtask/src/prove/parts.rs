@@ -39,7 +39,7 @@ pub(super) const SHORT: &[Part] = &[
         minutes: 8,
         needs: &[],
         tests: Tests::Rust(
-            "package(rtrans) | package(sealer) | binary(joint) | (package(data-manager) & kind(lib))",
+            "package(rtrans) | package(sealer) | binary(joint) | test(/^simulation::/) | (package(data-manager) & kind(lib))",
         ),
         variables: &[],
     },
@@ -108,6 +108,21 @@ pub(super) const LONG: &[Part] = &[
         needs: &[],
         tests: Tests::Rust("binary(joint)"),
         variables: &[("LOGHOLD_SEEDS", "1000")],
+    },
+    Part {
+        name: "named streams",
+        minutes: 15,
+        needs: &[],
+        tests: Tests::Rust("package(loghold-streams) & test(/^simulation::whatever/)"),
+        variables: &[("LOGHOLD_SEEDS", "2000")],
+    },
+    Part {
+        // x 2: in a directory, and in MinIO behind a proxy that spoils requests.
+        name: "random operations",
+        minutes: 12,
+        needs: &[],
+        tests: Tests::External("test_random_operations.py"),
+        variables: &[("LOGHOLD_OPERATIONS", "250")],
     },
     Part {
         name: "a thousand streams",

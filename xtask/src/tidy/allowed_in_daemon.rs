@@ -221,21 +221,6 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "the batches of a producer enter the log in the order in which they were checked",
     },
     Allowed {
-        file: "crates/streams/src/named/copies.rs",
-        kinds: &[Locks],
-        reason: "the cache, which is opened after the streams",
-    },
-    Allowed {
-        file: "crates/streams/src/named/erasure.rs",
-        kinds: &[Locks],
-        reason: "the erasures that requests add and a task carries out",
-    },
-    Allowed {
-        file: "crates/streams/src/named/groups.rs",
-        kinds: &[Locks],
-        reason: "the idle times of the groups",
-    },
-    Allowed {
         file: "crates/streams/src/output/upkeep.rs",
         kinds: &[Clocks],
         reason: "the pause until the next step of the keeper",
@@ -286,58 +271,103 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "the state of a sealer and of its tables, which a reload replaces; queries that wait for a store",
     },
     Allowed {
-        file: "crates/streams/src/stream.rs",
-        kinds: &[Locks],
-        reason: "the outputs, the rules and the conditions of one stream",
-    },
-    Allowed {
-        file: "crates/streams/src/streams.rs",
-        kinds: &[Locks, Clocks],
-        reason: "the streams by name, and how often old snapshots are swept",
-    },
-    Allowed {
-        file: "crates/streams/src/tasks.rs",
-        kinds: &[Clocks, Spawns],
-        reason: "the tasks of a stream, and the pauses between their steps",
-    },
-    Allowed {
         file: "crates/streams/src/catalog/shared_store.rs",
         kinds: &[Locks, Clocks],
         reason: "the last lists of a store, and how long a request waits for newer ones",
     },
     Allowed {
-        file: "crates/streams/src/named/member.rs",
+        file: "crates/streams/src/door/append.rs",
+        kinds: &[Clocks],
+        reason: "how long a producer is slowed",
+    },
+    Allowed {
+        file: "crates/streams/src/log/counting.rs",
         kinds: &[Locks],
-        reason: "the settings of a stream, and the end of its steps",
+        reason: "the flow that all appends of a stream add to",
     },
     Allowed {
-        file: "crates/streams/src/named/mod.rs",
-        kinds: &[Locks, Clocks, Spawns],
-        reason: "the streams by name, how long a producer is slowed, and logs that go to rest",
+        file: "crates/streams/src/log/idempotency.rs",
+        kinds: &[Locks],
+        reason: "how many logs share the room for keys",
     },
     Allowed {
-        file: "crates/streams/src/named/room.rs",
+        file: "crates/streams/src/log/renumbering.rs",
+        kinds: &[Locks],
+        reason: "the time of the record that is being copied",
+    },
+    Allowed {
+        file: "crates/streams/src/registry/groups.rs",
+        kinds: &[Locks],
+        reason: "the idle times of the groups",
+    },
+    Allowed {
+        file: "crates/streams/src/registry/mod.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the streams by name, and logs that go to rest",
+    },
+    Allowed {
+        file: "crates/streams/src/registry/start.rs",
+        kinds: &[Locks, Spawns],
+        reason: "a question to a store that may hang, and tables that are continued side by side",
+    },
+    Allowed {
+        file: "crates/streams/src/registry/watching.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "how often the disk, the claim and old snapshots are looked at",
+    },
+    Allowed {
+        file: "crates/streams/src/site/claim.rs",
+        kinds: &[Locks],
+        reason: "one claim is written, whichever thread needs it first",
+    },
+    Allowed {
+        file: "crates/streams/src/site/copies.rs",
+        kinds: &[Locks],
+        reason: "the cache, which is opened after the streams",
+    },
+    Allowed {
+        file: "crates/streams/src/site/mod.rs",
+        kinds: &[Locks],
+        reason: "the rules, which a reload replaces",
+    },
+    Allowed {
+        file: "crates/streams/src/site/room.rs",
         kinds: &[Locks],
         reason: "the free bytes, which every append takes from",
     },
     Allowed {
-        file: "crates/streams/src/named/start.rs",
-        kinds: &[Spawns],
-        reason: "a question to a store that may hang",
+        file: "crates/streams/src/stream/mod.rs",
+        kinds: &[Locks],
+        reason: "the outputs and the rules of one stream, and the end of its steps",
     },
     Allowed {
-        file: "crates/streams/src/named/tending.rs",
+        file: "crates/streams/src/stream/named.rs",
+        kinds: &[Locks],
+        reason: "the card, which requests change and tasks read",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/numbers.rs",
+        kinds: &[Locks],
+        reason: "erasures and a new log keep each other away",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/pinning.rs",
+        kinds: &[Locks],
+        reason: "a request stops the pin of another thread",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/requests.rs",
+        kinds: &[Locks],
+        reason: "the erasures that requests add and a task carries out",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/tending.rs",
         kinds: &[Clocks, Spawns],
         reason: "the pace of the steps of a stream, each of which may block",
     },
     Allowed {
-        file: "crates/streams/src/named/watching.rs",
-        kinds: &[Clocks],
-        reason: "how often the disk and the claim are looked at",
-    },
-    Allowed {
-        file: "crates/streams/src/named/claim.rs",
-        kinds: &[Locks],
-        reason: "one claim is written, whichever thread needs it first",
+        file: "crates/streams/src/task.rs",
+        kinds: &[Spawns],
+        reason: "a task that ends with its owner",
     },
 ];

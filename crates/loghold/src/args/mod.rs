@@ -96,7 +96,7 @@ pub(crate) struct GlobalArguments {
     #[arg(long, global = true, value_name = "RATE", value_parser = parse_rate)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) limit_rate: Option<u64>,
-    /// Keep this much free on each disk, such as 10GiB [default: 1GiB, at most a tenth of the disk]
+    /// Downloads and appends to streams leave this much free on each disk, such as 10GiB [default: 1GiB, at most a tenth of the disk]
     #[arg(long, global = true, value_name = "SIZE", value_parser = parse_bytes)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) keep_free: Option<u64>,
@@ -139,9 +139,12 @@ pub(crate) enum Command {
     Tail(stream::TailArguments),
     /// List the streams with their rows, rate, lag, size and consumers
     Streams(stream::ServerArguments),
-    /// Show a stream's columns, choose their types, erase rows, or remove it
+    /// Show a stream's columns, choose their types, change its settings, erase rows, or remove it
     #[command(subcommand, arg_required_else_help = true)]
     Stream(stream::StreamCommand),
+    /// Copy the streams of a daemon, which may run meanwhile
+    #[command(after_help = stream::BACKUP_HELP)]
+    Backup(stream::BackupArguments),
     /// Manage local chunks
     #[command(subcommand, arg_required_else_help = true)]
     Chunk(ChunkCommand),

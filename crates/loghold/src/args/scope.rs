@@ -29,7 +29,7 @@ const WITH_DATA_DIR: [&str; 15] = [
 ];
 
 /// What asks a store of sealed chunks.
-const WITH_STORE: [&str; 7] = ["seal", "read", "find", "store", "fleet", "serve", "config"];
+const WITH_STORE: [&str; 8] = ["backup", "seal", "read", "find", "store", "fleet", "serve", "config"];
 
 /// The commands that send HTTP requests to a daemon.
 const WITH_SERVER: [&str; 7] = ["append", "sql", "tail", "streams", "stream", "status", "top"];
@@ -44,7 +44,7 @@ const PARAMETERS: &str = "Parameters, which never change";
 /// The commands of the help, by what people want to do.
 const JOBS: [(&str, &[&str]); 5] = [
     ("Most people need these six", &["serve", "append", "sql", "tail", "streams", "status"]),
-    ("Look after the daemon and its streams", &["stream", "top", "config", "store"]),
+    ("Look after the daemon and its streams", &["stream", "backup", "top", "config", "store"]),
     ("Use a single log, and choose its tables yourself", &["log", "seal", "read", "find"]),
     (
         "Keep chunks of tables on local disks",

@@ -8,10 +8,10 @@ use clap::{ArgGroup, Args, Subcommand, ValueHint};
 use quantity::{parse_age, parse_bytes, parse_duration};
 use url::Url;
 
+use crate::args::GlobalArguments;
 use crate::args::dir::dir;
-use crate::args::log::KEEP_HELP;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Expire, Keep, parse_namespace};
+use streams::{Expire, Keep, Rules, parse_namespace};
 
 pub(crate) const SERVE_HELP: &str = "\
 With DIR, the first record that is sent to a name makes a stream and its table:
@@ -39,6 +39,19 @@ the environment overrides the file:
   from = \"s3://data/sealed\"
 
 SIGTERM stops the server after the current requests are answered. SIGHUP makes it read its files again.";
+
+pub(crate) const NAMESPACE: &str = "default";
+
+/// The options of named streams that have a default. Without DIR they must not be given, so the parser does not fill them in.
+pub(crate) const STREAM_DEFAULTS: [(&str, &str); 7] = [
+    ("seal-after", "1m"),
+    ("expire", "never"),
+    ("keep", "7d"),
+    ("grace", "1h"),
+    ("namespace", NAMESPACE),
+    ("group-expiry", "7d"),
+    ("streams-max", "1000"),
+];
 
 /// Over options that few need.
 const ADVANCED: &str = "Advanced options";
@@ -72,10 +85,15 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) seal_after: Option<Duration>,
     #[arg(
-        help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream; repeatable [default: never]"
+        help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream and this run, and `loghold stream set` stores it; repeatable [default: never]"
     )]
     #[arg(long, value_name = "[NAME=]BOUND", value_parser = Expire::parse)]
     pub(crate) expire: Vec<Expire>,
+    #[arg(
+        help = "Keep sealed records in the log for consumers: up to an age, up to a size such as 10GiB, while they are `unseen`, or `all`; repeatable. Rows stay, and so does what a consumer has not read [default: 7d, and all for --log]"
+    )]
+    #[arg(long, value_name = "BOUND", value_parser = Keep::parse, requires = "logs")]
+    pub(crate) keep: Vec<Keep>,
     /// Keep replaced files for this long, for the queries that are running [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) grace: Option<Duration>,
@@ -154,9 +172,6 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
     pub(crate) log: Option<PathBuf>,
-    #[arg(help = KEEP_HELP, help_heading = ADVANCED)]
-    #[arg(long, value_name = "BOUND", value_parser = Keep::parse, requires = "logs")]
-    pub(crate) keep: Vec<Keep>,
     /// Keep a share of the chunks of this store, as `fleet join` does
     #[arg(long, value_name = "URL", value_parser = parse_store, env = "LOGHOLD_FLEET")]
     pub(crate) fleet: Option<Url>,
@@ -167,6 +182,26 @@ pub(crate) struct ServeArguments {
     #[arg(help_heading = ADVANCED)]
     #[arg(long, value_name = "TIME", default_value = "1d", env = "LOGHOLD_STALE_MAX", value_parser = parse_duration)]
     pub(crate) stale_max: Duration,
+}
+
+impl ServeArguments {
+    /// Returns what holds for all named streams.
+    pub(crate) fn rules(&self, global: &GlobalArguments) -> Rules {
+        fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
+            let (_, text) =
+                STREAM_DEFAULTS.iter().find(|(known, _)| *known == name).expect("it has a default");
+            parse(text).expect("a default can be read")
+        }
+        Rules {
+            seal_after: self.seal_after.unwrap_or_else(|| default("seal-after", parse_duration)),
+            keep: if self.keep.is_empty() { vec![default("keep", Keep::parse)] } else { self.keep.clone() },
+            grace: self.grace.unwrap_or_else(|| default("grace", parse_age)),
+            expire: self.expire.clone(),
+            group_expiry: self.group_expiry.unwrap_or_else(|| default("group-expiry", parse_age)),
+            streams_max: self.streams_max.unwrap_or_else(|| default("streams-max", str::parse)),
+            keep_free: global.keep_free.unwrap_or(0),
+        }
+    }
 }
 
 /// The address at which the daemon listens to Kafka's clients.
@@ -278,6 +313,20 @@ pub(crate) fn parse_daemon(text: &str) -> Result<Url, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_help_names_the_default_that_counts() {
+        let all = crate::args::command();
+        for (name, value) in STREAM_DEFAULTS {
+            let option = all
+                .find_subcommand("serve")
+                .unwrap()
+                .get_arguments()
+                .find(|arg| arg.get_long() == Some(name));
+            let help = option.unwrap().get_help().unwrap().to_string();
+            assert!([']', ','].iter().any(|end| help.contains(&format!("[default: {value}{end}"))), "{help}");
+        }
+    }
 
     #[test]
     fn a_bucket_is_a_name_or_a_name_and_a_place() {

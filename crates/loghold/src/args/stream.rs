@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use quantity::parse_duration;
+use streams::Setting;
 use url::Url;
+
+use crate::args::dir::dir;
 
 /// The default address of `loghold serve DIR`.
 pub(crate) const SERVER: &str = "http://127.0.0.1:9700";
@@ -38,8 +41,41 @@ The input has values of the column _record: one on each line, or as `loghold sql
 
 The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. The log loses these records and all earlier ones, as soon as its consumers have read them. `loghold stream show` has the progress.
 
+Before you repeat an erasure after a take-over or a restore, run the query again. The number of a record that was lost goes to another one.
+
 Example:
   loghold sql -o raw \"SELECT _record FROM orders WHERE email = 'a@example.com'\" | loghold stream erase orders --yes";
+
+const SET_HELP: &str = "\
+expire      when rows leave the table: an age such as 30d, a size such as 1TiB, or never
+keep        which sealed records stay in the log: an age, a size, unseen, or all
+seal-after  how long a record waits at most until it is in the store
+
+Two bounds are separated by a comma. The value default leaves a setting to the daemon's option of the same name. The stream stores its settings in its directory and in the store, so they survive a take-over.
+
+Example:
+  loghold stream set orders expire=30d keep=7d seal-after=10s";
+
+pub(crate) const BACKUP_HELP: &str = "\
+The copy has each stream as it was at one moment, with its log, its consumers, its settings and its table. `loghold serve TO` opens it. It has a store of its own, so it does not disturb the original.
+
+Run this on the daemon's machine, as its user, and with its credentials if the store is a bucket.
+
+Example:
+  loghold backup ./data /mnt/backups/monday";
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupArguments {
+    /// The directory of `loghold serve DIR`
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    pub(crate) dir: PathBuf,
+    /// The directory for the copy, which is empty or missing
+    #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir())]
+    pub(crate) to: PathBuf,
+    /// Leave the tables in their store, if that is not in DIR. The copy then continues them with `serve TO --take-over`
+    #[arg(long)]
+    pub(crate) without_tables: bool,
+}
 
 /// How a command reaches the daemon.
 #[derive(Debug, Clone, Args)]
@@ -143,10 +179,28 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         stream: NamedStream,
         #[arg(help = "The path of the value in a record, such as total or items[].qty")]
-        column: String,
+        #[arg(required_unless_present = "cancel")]
+        column: Option<String>,
         #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time or local_time")]
-        #[arg(value_name = "TYPE")]
-        kind: String,
+        #[arg(value_name = "TYPE", required_unless_present = "cancel")]
+        kind: Option<String>,
+        /// Stop the pins of this stream that are not finished, and remove their files
+        #[arg(long, conflicts_with = "column")]
+        cancel: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Store when its rows expire, what its log keeps, and how soon it is sealed
+    #[command(after_help = SET_HELP)]
+    Set {
+        #[command(flatten)]
+        stream: NamedStream,
+        /// Settings such as expire=30d
+        #[arg(value_name = "SETTING=VALUE", required = true, value_parser = parse_setting)]
+        settings: Vec<Setting>,
+        /// Do not ask first if rows would be removed
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
@@ -161,7 +215,7 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Give up the files that somebody has removed from the store, so that the rest of the table answers
+    /// Seal lost files again from the log, and give up the rest and damaged records, so that the table answers
     AcceptLoss {
         #[command(flatten)]
         stream: NamedStream,
@@ -209,6 +263,11 @@ fn parse_name(text: &str) -> Result<String, String> {
         return Err("a name has letters, digits, and . _ -".to_owned());
     }
     Ok(text.to_owned())
+}
+
+fn parse_setting(text: &str) -> Result<Setting, String> {
+    let (name, value) = text.split_once('=').ok_or("a setting has the form expire=30d")?;
+    Setting::parse(name, value)
 }
 
 /// Also takes the addresses of `serve --http`, because both read the same variable.

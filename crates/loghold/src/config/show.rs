@@ -3,13 +3,15 @@
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 use serde::Serialize;
+use streams::Identity;
 
 use crate::args;
-use crate::args::serve::ConfigCommand;
+use crate::args::serve::{ConfigCommand, STREAM_DEFAULTS};
 use crate::args::settings::{DATA_DIR_VARIABLE, Settings};
 use crate::config::file::typed;
 use crate::config::{Config, completed, is_given, options_of_serve};
 use crate::process::exit::{Exit, Outcome};
+use crate::process::secrets::without_secrets;
 use crate::terminal::output::print_rows;
 
 const HEADINGS: [&str; 3] = ["SETTING", "VALUE", "FROM"];
@@ -30,12 +32,33 @@ pub(crate) fn show(ConfigCommand::Show { origin, serve }: &ConfigCommand, own: &
     let given = args::command().get_matches();
     let (_, config) = completed(&given)?;
     let file = serve.config.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
-    let settings = options_of_serve(&given).map(|given| settings(given, &config, &file)).unwrap_or_default();
+    let mut settings =
+        options_of_serve(&given).map(|given| settings(given, &config, &file)).unwrap_or_default();
+    add_those_of_streams(&mut settings);
     let columns = if *origin { 3 } else { 2 };
     print_rows(own.format, HEADINGS.get(..columns).unwrap_or_default(), &settings, |setting| {
         let cells = [&setting.name, &setting.value, &setting.origin];
         cells.into_iter().take(columns).cloned().collect()
     })
+}
+
+/// Adds what holds for named streams where no option says otherwise.
+fn add_those_of_streams(settings: &mut Vec<Setting>) {
+    let Some(dir) = settings.iter().find(|setting| setting.name == "dir") else { return };
+    let claim = Identity::of(dir.value.as_ref()).ok().flatten().and_then(|identity| identity.claim);
+    let stored = claim
+        .iter()
+        .flat_map(|claim| [("store", claim.store.as_deref()), ("namespace", Some(claim.namespace.as_str()))]);
+    let stored = stored.filter_map(|(name, value)| Some((name, value?, "the first start")));
+    for (name, value, origin) in stored.chain(STREAM_DEFAULTS.map(|(name, value)| (name, value, "default"))) {
+        if settings.iter().all(|setting| setting.name != name) {
+            settings.push(Setting {
+                name: name.to_owned(),
+                value: without_secrets(value),
+                origin: origin.to_owned(),
+            });
+        }
+    }
 }
 
 pub(super) fn options() -> Vec<Arg> {

@@ -7,7 +7,6 @@ use streams::{Concern, Condition};
 use crate::health::trouble::Trouble;
 
 const TAKE_OVER: &str = "If the log was only moved, put it back. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
-const DAMAGED_RECORD: &str = "For a damaged record of the log, follow the manual's page about recovering.";
 
 impl From<Condition> for Trouble {
     fn from(Condition { concern, what, stream, consumer, needs_take_over }: Condition) -> Trouble {
@@ -59,7 +58,7 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
         ),
         Concern::StreamUnreadable => (
             "table_failing",
-            r#"Remove the cause, and restart the daemon. If `stream.json` is damaged or missing, write `{"name":"NAME","pins":[]}` into it first, with the name of the stream."#,
+            r#"A damaged or missing `stream.json` is taken from the store as soon as that answers. If the store has none either, write `{"name":"NAME","pins":[]}` into it, with the name of the stream. For that and any other cause, restart the daemon."#,
         ),
         Concern::FilesMissing => (
             "files_missing",
@@ -73,6 +72,9 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "expiry_late",
             "If the clock is right, run `loghold store accept-clock URL` with the URL of the table's store.",
         ),
+        Concern::ExpiryHeld => {
+            ("expiry_held", "Store the bound that the stream is to have with `loghold stream set`.")
+        }
         Concern::NamespaceLost => (
             "namespace_lost",
             "Send the producers to the other daemon. `loghold tail` still reads the records that were not sealed here.",
@@ -97,22 +99,27 @@ fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Op
     Some(match concern {
         Concern::SealerFailing => {
             format!(
-                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, see {give_up}. {DAMAGED_RECORD}"
+                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, or a record is damaged, see {give_up}."
             )
         }
         Concern::TableFailing => {
             format!(
-                "Check that the store answers. If it has lost files, put them back from a backup, or give their rows up with {give_up}. {DAMAGED_RECORD}"
+                "Check that the store answers. If it has lost files, or a record is damaged, {give_up} mends what it can, and gives up the rest."
             )
         }
         Concern::FilesMissing => {
-            format!("Put them back from a backup, or give their rows up with {give_up}.")
+            format!(
+                "Put them back from a backup, or run {give_up}, which seals them again from the log, and gives up the rest."
+            )
         }
         Concern::UpkeepFailing => {
             format!(
-                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {give_up} gives it up."
+                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {give_up} mends it or gives it up."
             )
         }
+        Concern::ExpiryHeld => format!(
+            "Correct the option, or store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
+        ),
         Concern::ConsumerStuck => {
             format!(
                 "Start the consumer again, or remove it with `loghold stream rm-consumer {name} {}`.",

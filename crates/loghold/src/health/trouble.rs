@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 33] = [
+pub(crate) const CODES: [(&str, &str); 34] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -37,6 +37,7 @@ pub(crate) const CODES: [(&str, &str); 33] = [
     ("files_missing", PAGE),
     ("upkeep_failing", TICKET),
     ("expiry_late", TICKET),
+    ("expiry_held", TICKET),
     ("relay_stuck", PAGE),
     ("consumer_stuck", TICKET),
     ("namespace_lost", PAGE),

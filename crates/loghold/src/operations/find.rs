@@ -1,4 +1,4 @@
-//! `loghold chunk find`: the chunk that holds a block.
+//! The work of `loghold chunk find`: the chunk that holds a block.
 
 use data_manager::data_chunk::hex_id;
 use data_manager::dataset::Dataset;

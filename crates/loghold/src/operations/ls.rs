@@ -1,4 +1,4 @@
-//! `loghold chunk ls`: lists the chunks that are here, by dataset and block.
+//! The work of `loghold chunk ls`: lists the chunks that are here, by dataset and block.
 
 use data_manager::Hold;
 use data_manager::status::{ChunkState, ChunkStatus};

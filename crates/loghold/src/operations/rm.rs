@@ -1,4 +1,4 @@
-//! `loghold chunk rm`: removes chunks, and reports which.
+//! The work of `loghold chunk rm`: removes chunks, and reports which.
 //!
 //! A chunk that lies only partly within the given blocks stays.
 

@@ -1,4 +1,4 @@
-//! `loghold chunk wait`: waits until all blocks of a range can be read.
+//! The work of `loghold chunk wait`: waits until all blocks of a range can be read.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -162,6 +162,9 @@ impl From<streams::Error> for Failure {
             Stream::TooManyStreams(_) => {
                 failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
             }
+            Stream::Unconfirmed(_) => failure(Exit::Usage).hint("add --yes to do so (`yes=true` over HTTP)"),
+            Stream::NoRoom(_) => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
+            Stream::Superseded(_) => failure(Exit::Error).hint("start the daemon once with --take-over, which sets that stream aside"),
             Stream::Claimed(_) => failure(Exit::Locked),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
             Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
@@ -173,7 +176,7 @@ impl From<streams::Error> for Failure {
             Stream::Sealed(_) => failure(Exit::Error).hint(
                 "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
             ),
-            Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::OldEpoch(_) | Stream::Interrupted => failure(Exit::Error),
+            Stream::OwnConsumer(_) | Stream::TakenBack(_) | Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::OldEpoch(_) | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }

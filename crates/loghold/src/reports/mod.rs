@@ -8,4 +8,5 @@ pub(crate) mod path;
 pub(crate) mod protocol;
 pub(crate) mod record;
 pub(crate) mod served_log;
+pub(crate) mod settings;
 pub(crate) mod table;

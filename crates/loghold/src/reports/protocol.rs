@@ -12,7 +12,7 @@ pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
 /// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
 /// code, it is [`Exit::Error`].
-pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 30] = [
+pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 32] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
     ("no_scope", 403, None, "The token does not allow this"),
@@ -31,6 +31,8 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 30] = [
     ("locked", 409, Some(Exit::Locked), "Another process uses the data"),
     ("not_seen", 409, None, "A consumer has not seen all of the records"),
     ("sealed", 409, None, "The records are sealed into a store"),
+    ("unconfirmed", 409, Some(Exit::Usage), "The change would remove rows, and is not confirmed"),
+    ("taken_back", 409, None, "The change has begun, and was taken back"),
     ("rolled_back", 410, None, "Records were rolled back, and others took their place"),
     ("trimmed", 410, None, "The records were removed from the beginning of the log"),
     ("too_large", 413, None, "The request or a record is too large"),

@@ -3,7 +3,7 @@
 use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{ConsumerState, Figures, NamedStream, Stream};
+use streams::{ConsumerState, Figures, Stream, table_of};
 
 /// The named streams of a daemon.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -76,7 +76,7 @@ pub(crate) struct PlannedTable {
 }
 
 impl StreamRow {
-    pub(crate) fn of(named: &NamedStream, namespace: &str) -> StreamRow {
+    pub(crate) fn of(stream: &Stream, namespace: &str) -> StreamRow {
         let Figures {
             rows,
             rate,
@@ -89,10 +89,10 @@ impl StreamRow {
             consumers,
             slowest,
             ..
-        } = named.figures();
+        } = stream.figures();
         StreamRow {
-            name: named.name().to_owned(),
-            table: format!("{namespace}.{}", named.table()),
+            name: stream.name().to_owned(),
+            table: format!("{namespace}.{}", table_of(stream.name())),
             rows,
             rate,
             last_hour,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use host::locked;
 use http_server::Server;
-use streams::{Catalog, NamedStreams, Streams};
+use streams::{Catalog, Streams};
 use tokio::sync::watch;
 
 use crate::health::trouble::Trouble;
@@ -33,8 +33,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Daemon {
     pub(super) streams: Streams,
-    /// `None` without DIR.
-    pub(super) named: Option<NamedStreams>,
     pub(super) catalog: Catalog,
     pub(super) credentials: Credentials,
     pub(super) health: Health,
@@ -68,7 +66,7 @@ impl Now {
 
 impl Daemon {
     pub(super) fn new(
-        (streams, named): (Streams, Option<NamedStreams>),
+        streams: Streams,
         catalog: Catalog,
         (credentials, engines_server): (Credentials, Server),
         now: Now,
@@ -76,7 +74,6 @@ impl Daemon {
         let (sender, running) = watch::channel(());
         Arc::new_cyclic(|own: &Weak<Daemon>| Daemon {
             streams,
-            named,
             catalog,
             credentials,
             health: Health::of(Weak::clone(own) as _),
@@ -129,10 +126,10 @@ impl Daemon {
         }
     }
 
-    /// Returns the figures of the named streams. It may wait for the disk.
-    pub(super) fn report_on(&self, all: &NamedStreams) -> StreamsReport {
-        let (now, site) = (self.now(), all.site());
-        StreamsReport {
+    /// Returns the figures of the named streams. It may wait for the disk. `None` without DIR.
+    pub(super) fn report_on_streams(&self) -> Option<StreamsReport> {
+        let (now, all) = (self.now(), &self.streams);
+        all.site().map(|site| StreamsReport {
             namespace: site.namespace.clone(),
             store: without_secrets(site.store.url()),
             dir: std::path::absolute(&site.dir).unwrap_or_else(|_| site.dir.clone()).display().to_string(),
@@ -146,8 +143,8 @@ impl Daemon {
                     .map_or_else(|| own.to_string(), |named| named.to_string())
             }),
             needs_key: now.chosen.arguments.keys.is_some(),
-            streams: all.all().iter().map(|named| StreamRow::of(named, &site.namespace)).collect(),
-        }
+            streams: all.named().iter().map(|stream| StreamRow::of(stream, &site.namespace)).collect(),
+        })
     }
 
     /// Returns what an operation on the hold needs.
@@ -164,7 +161,6 @@ impl Parts for Daemon {
         troubles.extend(certificate::trouble(*self.credentials.certificate_ends.borrow()));
         troubles.extend(now.engines.troubles());
         troubles.extend(self.streams.health().into_iter().chain(self.catalog.health()).map(Trouble::from));
-        troubles.extend(self.named.iter().flat_map(NamedStreams::health).map(Trouble::from));
         troubles.extend(self.jobs().iter().filter_map(|job| job.trouble()));
         troubles.extend(locked(&self.refused).as_ref().map(|why| {
             let what = format!("the daemon runs with its earlier settings: {why}");
@@ -174,10 +170,10 @@ impl Parts for Daemon {
     }
 
     fn streams(&self) -> Option<StreamsReport> {
-        self.named.as_ref().map(|all| self.report_on(all))
+        self.report_on_streams()
     }
 
     fn tables(&self) -> Vec<PlannedTable> {
-        self.streams.all().iter().flat_map(|(_, stream)| PlannedTable::all_of(stream)).collect()
+        self.streams.logs().iter().flat_map(PlannedTable::all_of).collect()
     }
 }

@@ -171,8 +171,7 @@ fn say(daemon: &Daemon, http: Option<SocketAddr>) -> Outcome<()> {
         let kafka = serving.kafka.map(|address| ("kafka", address.to_string()));
         address.into_iter().chain(http).chain(kafka).chain(buckets.map(|line| ("bucket", line))).collect()
     })?;
-    if let Some((named, http)) = daemon.named.as_ref().zip(serving.http.as_ref()) {
-        let site = named.site();
+    if let Some((site, http)) = daemon.streams.site().zip(serving.http.as_ref()) {
         notes.say(&format!(
             "send records to {http}/v1/streams/NAME/records, and query them with `loghold sql`; their Parquet goes to {}/{}; ^C stops",
             without_secrets(site.store.url()),

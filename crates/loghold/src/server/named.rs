@@ -3,15 +3,13 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use sealer::Upkeep;
-use streams::{Expire, Identity, IfClaimed, Keep, NamedStreams, Rules, Site, Streams, TableCopies};
+use streams::{Expire, Identity, IfClaimed, Site, Streams, TableCopies, table_of};
 use url::Url;
 
 use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
-use crate::args::serve::{BucketArgument, KafkaAddress, ServeArguments};
+use crate::args::serve::{BucketArgument, KafkaAddress, NAMESPACE, ServeArguments};
 use crate::args::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::server::chosen::Chosen;
@@ -20,15 +18,7 @@ use crate::terminal::notes::Notes;
 /// The name under which engines read the store of the streams.
 pub(super) const BUCKET: &str = "loghold";
 
-/// The folder in DIR for the store, unless that is somewhere else.
-const STORE_DIR: &str = "store";
-
 const API_PORT: u16 = 9700;
-const NAMESPACE: &str = "default";
-const SEAL_AFTER: Duration = Duration::from_mins(1);
-const GROUP_EXPIRY: Duration = Duration::from_hours(7 * 24);
-const STREAMS_MAX: usize = 1000;
-const KEEP: &str = "7d";
 
 /// Where the named streams are. It cannot change while the daemon runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,8 +36,12 @@ impl Location {
         global: &mut GlobalArguments,
     ) -> Outcome<Option<Location>> {
         let Some(dir) = arguments.dir.clone() else { return expect_no_options(arguments).map(|()| None) };
-        rules(arguments).check().map_err(Failure::usage)?;
-        let known = Identity::of(&dir)?.and_then(|identity| identity.claim);
+        arguments.rules(global).check().map_err(Failure::usage)?;
+        let known = match Identity::of(&dir) {
+            // The options say all that the damaged file did.
+            Err(streams::Error::Invalid(_)) if arguments.take_over && arguments.store.is_some() => None,
+            read => read?.and_then(|identity| identity.claim),
+        };
         let known_store = known.as_ref().and_then(|known| Url::parse(known.store.as_ref()?).ok());
         let location = Location {
             store: arguments.store.clone().or(known_store),
@@ -73,17 +67,17 @@ impl Location {
     }
 
     pub(super) fn store_url(&self) -> Outcome<Url> {
-        let own = || directory_url(&self.dir.join(STORE_DIR).to_string_lossy()).map_err(Failure::usage);
+        let own = || directory_url(&self.dir.join(Site::STORE).to_string_lossy()).map_err(Failure::usage);
         self.store.clone().map_or_else(own, Ok)
     }
 
     /// Opens the streams. It blocks the thread.
-    pub(super) fn open(
+    pub(super) fn enter(
         &self,
         arguments: &ServeArguments,
         settings: &Settings,
         streams: &Streams,
-    ) -> Outcome<NamedStreams> {
+    ) -> Outcome<()> {
         let url = self.store_url()?;
         let endpoint = arguments.source.as_ref().filter(|_| url.scheme() != "file");
         let site = Site {
@@ -94,7 +88,7 @@ impl Location {
             if_claimed: if arguments.take_over { IfClaimed::TakeOver } else { IfClaimed::Refuse },
             machine: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         };
-        NamedStreams::open(site, rules(arguments), streams).map_err(|error| match Failure::from(error) {
+        streams.enter(site, arguments.rules(&settings.given)).map_err(|error| match Failure::from(error) {
             claimed if claimed.exit == Exit::Locked && claimed.message.contains("namespace") => claimed.hint(
                 "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
             ),
@@ -103,30 +97,15 @@ impl Location {
     }
 }
 
-/// Applies the settings, and warns of bounds for streams that do not exist: a misspelt name would leave its stream to
-/// the bounds of all.
-pub(super) fn configure(streams: &NamedStreams, chosen: &Chosen, copies: Arc<dyn TableCopies>) {
-    streams.configure(&rules(&chosen.arguments));
-    streams.set_copies(copies);
-    let all = streams.all();
+/// Applies the settings, and warns of bounds for streams that do not exist, because such a name may be misspelt.
+pub(super) fn configure(streams: &Streams, chosen: &Chosen, copies: Arc<dyn TableCopies>) {
+    streams.configure(chosen.arguments.rules(&chosen.settings.given), copies);
+    let all = streams.named();
     let tables = chosen.arguments.expire.iter().filter_map(Expire::table);
-    for table in tables.filter(|table| !all.is_empty() && all.iter().all(|named| named.table() != *table)) {
+    for table in
+        tables.filter(|table| !all.is_empty() && all.iter().all(|stream| table_of(stream.name()) != *table))
+    {
         Notes::new(&chosen.settings).say(&format!("--expire names {table}, and there is no such stream yet"));
-    }
-}
-
-fn rules(arguments: &ServeArguments) -> Rules {
-    Rules {
-        seal_after: arguments.seal_after.unwrap_or(SEAL_AFTER),
-        keep: if arguments.keep.is_empty() {
-            Keep::parse(KEEP).into_iter().collect()
-        } else {
-            arguments.keep.clone()
-        },
-        grace: arguments.grace.unwrap_or(Upkeep::default().grace),
-        expire: arguments.expire.clone(),
-        group_expiry: arguments.group_expiry.unwrap_or(GROUP_EXPIRY),
-        streams_max: arguments.streams_max.unwrap_or(STREAMS_MAX),
     }
 }
 

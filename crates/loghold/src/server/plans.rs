@@ -105,14 +105,18 @@ impl Logs {
     pub(super) fn open(chosen: &Arc<Chosen>, streams: &Streams, before: &Logs) -> Logs {
         let (arguments, config, wanted) = (&chosen.arguments, &chosen.config, Wanted::by(chosen));
         let served = chosen.served.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
-        before.names.iter().filter(|name| !wanted.0.contains_key(*name)).for_each(|name| streams.close(name));
+        before
+            .names
+            .iter()
+            .filter(|name| !wanted.0.contains_key(*name))
+            .for_each(|name| streams.close_log(name));
         let names = wanted.0.keys().cloned().collect();
         for (name, (dir, settings)) in wanted.0 {
-            streams.open(&name, Home::Dir(dir), settings);
+            streams.open_log(&name, Home::Dir(dir), settings);
         }
         let output = |log: &Path, plan: &Path| {
             streams
-                .get(&name_of(log))?
+                .log(&name_of(log))?
                 .outputs()
                 .into_iter()
                 .find(|output| output.settings().name == name_of(plan))
@@ -121,7 +125,7 @@ impl Logs {
             |job: &Job<Sealer>| Some((job.clone(), output(&job.arguments.log, &job.arguments.plan)?));
         Logs {
             names,
-            offered: arguments.log.as_deref().and_then(|log| streams.get(&name_of(log))),
+            offered: arguments.log.as_deref().and_then(|log| streams.log(&name_of(log))),
             served: served.and_then(|(log, plan)| output(log, plan)),
             sealers: config.sealers.iter().filter_map(sealer).collect(),
         }
@@ -154,7 +158,7 @@ impl Wanted {
 
     fn expect_fit(&self, streams: &Streams) -> Outcome<()> {
         for (name, (_, settings)) in &self.0 {
-            for output in streams.get(name).iter().flat_map(Stream::outputs) {
+            for output in streams.log(name).iter().flat_map(Stream::outputs) {
                 let newer = settings.outputs.iter().find(|newer| newer.name == output.settings().name);
                 newer.map_or(Ok(()), |newer| output.expect_fit(&*newer.source))?;
             }

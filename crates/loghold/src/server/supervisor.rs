@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_manager::away_dirs;
 use host::{Clock, Disk, locked};
 use sealer::Scratch;
-use streams::{Catalog, NamedStreams, Streams, Task};
+use streams::{Catalog, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -70,15 +70,12 @@ impl Supervisor {
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;
         let (scratch, catalog_dir) = room_for_tables(&worker.first_dir);
         let streams = Streams::new(runtime, &scratch, &Clock::system());
-        let named =
-            chosen.location.as_ref().map(|own| own.open(&chosen.arguments, &chosen.settings, &streams));
-        let (named, server) = (named.transpose()?, credentials.server());
-        let catalog = match named.clone() {
-            Some(named) => {
-                Catalog::of_named(&streams, catalog_dir, named, (named::BUCKET, chosen.arguments.stale_max))
-            }
-            None => Catalog::new(&streams, catalog_dir),
-        };
+        chosen
+            .location
+            .iter()
+            .try_for_each(|own| own.enter(&chosen.arguments, &chosen.settings, &streams))?;
+        let catalog = Catalog::new(&streams, catalog_dir, named::BUCKET, chosen.arguments.stale_max);
+        let server = credentials.server();
         let front = Front::new(
             (&streams, &catalog),
             (&credentials, &server),
@@ -86,13 +83,11 @@ impl Supervisor {
             runtime,
         );
         let buckets = front.open(&chosen, &worker, None)?;
-        if let Some(named) = &named {
-            named::configure(named, &chosen, front.copies(&buckets));
-        }
+        named::configure(&streams, &chosen, front.copies(&buckets));
         let logs = Logs::open(&chosen, &streams, &Logs::default());
         let engines = front.serve(buckets, logs.served.as_ref(), None);
         let now = Now { chosen, worker, engines, logs };
-        let daemon = Daemon::new((streams, named), catalog, (credentials, server), now);
+        let daemon = Daemon::new(streams, catalog, (credentials, server), now);
         let http = Http::new(&daemon, &front.rest);
         let mut supervisor = Supervisor {
             daemon,
@@ -174,10 +169,7 @@ impl Supervisor {
         if is_kept && options.limits != before.chosen.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
-        self.daemon
-            .named
-            .iter()
-            .for_each(|streams| named::configure(streams, &chosen, self.front.copies(&buckets)));
+        named::configure(&self.daemon.streams, &chosen, self.front.copies(&buckets));
         let logs = Logs::open(&chosen, &self.daemon.streams, &before.logs);
         let engines = self.front.serve(buckets, logs.served.as_ref(), Some(&before.engines));
         self.daemon.replace(Now { chosen, worker, engines, logs });
@@ -232,8 +224,7 @@ impl Supervisor {
     /// Closes the logs first, because that makes their last records durable.
     pub(super) fn close(&mut self) {
         self.shells = None;
-        self.daemon.streams.all().iter().for_each(|(name, _)| self.daemon.streams.close(name));
-        self.daemon.named.iter().for_each(NamedStreams::close);
+        self.daemon.streams.close();
         self.close_worker();
     }
 }

@@ -1,7 +1,7 @@
 //! `Envelope`: a value with the key, the headers and the time that its producer has sent along. Pure.
 //!
 //! It is stored as one record of a reserved type, so relays, backups and digests need not know of it.
-//! `docs/formats/shape.md` has the layout.
+//! `docs/formats/streams.md` has the layout.
 
 use std::ops::Range;
 

@@ -7,7 +7,7 @@ use chunk_store::{Role, open_consumer};
 use host::sim::{Random, SimDisk};
 use rtrans::{Reader, TransId};
 use sealer::{Continuation, Depth, Sealer, Source, audit, continue_store};
-use streams::{Append, Change, Changed, Error, Trim, Truncate};
+use streams::{Append, Error, Trim, Truncate};
 
 use crate::bucket::number_in;
 use crate::followers::CONSUMER;
@@ -64,10 +64,7 @@ impl<'a> Operator<'a> {
 
     fn append(&mut self) {
         let (record, mut state) = (self.next_record(), self.world.state());
-        let Changed::Appended(appended) = change(&state.stream, Change::Append(Append::of(record))).unwrap()
-        else {
-            panic!()
-        };
+        let appended = change(&state.stream, Append::of(record)).unwrap();
         state.image.records.push(self.number);
         assert_eq!(appended.first, TransId::new(state.image.records.len() as u64));
     }
@@ -77,9 +74,7 @@ impl<'a> Operator<'a> {
         let state = self.world.state();
         if state.image.has_sealer {
             let trim = Trim { keep_records: Some(kept), seen_by_all: true, ..Trim::default() };
-            let Changed::Trimmed(trimmed) = change(&state.stream, Change::Trim(trim)).unwrap() else {
-                panic!()
-            };
+            let trimmed = change(&state.stream, trim).unwrap();
             let (gone, sealed) = (
                 index(state.stream.reader().unwrap().first_id()),
                 self.world.bucket.sealed().records.clone(),
@@ -98,10 +93,10 @@ impl<'a> Operator<'a> {
             return;
         }
         let truncate = Truncate { after: last.map_or(0, TransId::get), force: is_forced };
-        let is_sealed = match change(&state.stream, Change::Truncate(truncate)) {
+        let is_sealed = match change(&state.stream, truncate) {
             Err(Error::Log(rtrans::Error::Finalized { .. })) => return,
             Err(Error::Sealed(_)) if !is_forced => return,
-            Ok(Changed::Trimmed(trimmed)) => !trimmed.notes.is_empty(),
+            Ok(trimmed) => !trimmed.notes.is_empty(),
             other => panic!("{other:?}"),
         };
         state.image.records.truncate(index(TransId::after(last)));
@@ -167,7 +162,7 @@ impl<'a> Operator<'a> {
         let next = stream.reader().unwrap().next_id();
         let got = std::thread::scope(|scope| {
             let syncs = sim.hold_syncs();
-            let append = scope.spawn(|| change(&stream, Change::Append(Append::of(record))));
+            let append = scope.spawn(|| change(&stream, Append::of(record)));
             assert!(syncs.wait_for_one(SYNC_WAIT_MAX));
             let readers = [other_process, Reader::open_on(&sim.disk()).unwrap()];
             let got = readers.iter().find_map(|log| log.follow(next).next_within(Duration::ZERO).unwrap());

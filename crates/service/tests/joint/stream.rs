@@ -6,7 +6,8 @@ use std::sync::Arc;
 use host::sim::{ManualClock, SimDisk};
 use sealer::{Plan, Scratch, Store};
 use streams::{
-    Change, Changed, Error, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings,
+    Change, Error, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings, Streams,
+    To,
 };
 
 /// So little that some files of the head are on the disk.
@@ -49,6 +50,10 @@ pub(crate) fn output_of(stream: &Stream, plan: &Plan, store: &Store, sealing: Se
     stream.outputs().pop().unwrap()
 }
 
-pub(crate) fn change(stream: &Stream, change: Change) -> Result<Changed, Error> {
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(stream.change(change))
+pub(crate) fn change<C: Change>(stream: &Stream, change: C) -> Result<C::Done, Error> {
+    let streams = Streams::by_hand(&Scratch::in_memory(0), &host::Clock::system());
+    tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap()
+        .block_on(streams.change(To::Stream(stream), change))
 }

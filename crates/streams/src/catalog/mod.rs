@@ -27,9 +27,10 @@ use crate::catalog::shared_store::SharedStore;
 use crate::condition::{Concern, Condition};
 use crate::error::Error;
 use crate::file_check;
-use crate::named::{NamedStreams, RECORDS};
 use crate::output::Output;
-use crate::streams::Streams;
+use crate::registry::Streams;
+use crate::site::name::RECORDS;
+use crate::stream::Stream;
 
 /// How old the search of a bucket may be: for a list of all datasets, and when a name is not known.
 const SEARCH_EVERY: Duration = Duration::from_secs(30);
@@ -70,22 +71,11 @@ struct State {
 impl Catalog {
     /// Returns a catalog without buckets. It keeps its names in a directory, so that they mean the same after a
     /// restart. May wait for the disk.
-    pub fn new(streams: &Streams, disk: Option<Disk>) -> Catalog {
-        Catalog::with(streams, disk, None)
-    }
-
-    /// Like [`Catalog::new`], with the tables of named streams. Engines read their store as `bucket`. While it does
-    /// not answer, what is known of other daemons' tables counts for `stale_max`.
-    pub fn of_named(
-        streams: &Streams,
-        disk: Option<Disk>,
-        named: NamedStreams,
-        (bucket, stale_max): (&str, Duration),
-    ) -> Catalog {
-        Catalog::with(streams, disk, Some(SharedStore::new(named, streams, bucket, stale_max)))
-    }
-
-    fn with(streams: &Streams, disk: Option<Disk>, shared: Option<SharedStore>) -> Catalog {
+    ///
+    /// Engines read the store of the named streams as `bucket`. While it does not answer, what is known of other daemons' tables
+    /// counts for `stale_max`.
+    pub fn new(streams: &Streams, disk: Option<Disk>, bucket: &str, stale_max: Duration) -> Catalog {
+        let shared = SharedStore::new(streams, bucket, stale_max);
         let read = disk
             .as_ref()
             .and_then(|disk| disk.open_file(NAMES.as_ref()).ok()?.read_all(NAMES_BYTES_MAX).ok());
@@ -140,7 +130,7 @@ impl Catalog {
     /// Those of [`Catalog::load`].
     pub async fn has_table(&self, namespace: &str, table: &str) -> Result<bool, Error> {
         match self.shared_with(namespace).await {
-            Some(shared) => Ok(shared.dataset(namespace, table).await?.is_some()),
+            Some(shared) => shared.has_table(namespace, table).await,
             None => Ok(self.tables(namespace).await?.iter().any(|known| known == table)),
         }
     }
@@ -219,7 +209,7 @@ impl Catalog {
     /// Gives their names to the outputs whose stores are in the buckets, and returns them by these names.
     fn name_outputs(&self, state: &mut State) -> BTreeMap<String, Arc<Output>> {
         let mut live = BTreeMap::new();
-        for output in self.0.streams.all().iter().flat_map(|(_, stream)| stream.outputs()) {
+        for output in self.0.streams.logs().iter().flat_map(Stream::outputs) {
             let Some(plan) = output.known_plan() else { continue };
             let found = state.buckets.iter().find_map(|bucket| Some((bucket, bucket.path_of(&plan.store)?)));
             let Some((bucket, path)) = found else { continue };

@@ -1,7 +1,7 @@
 //! `SharedStore`: the namespaces in the store of the named streams. One is this daemon's own, and has the unsealed
 //! records too. Of the others it serves what their daemons have sealed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,8 +12,10 @@ use tokio::time::timeout;
 use crate::catalog::namespace::{Contents, Namespace};
 use crate::catalog::sealed::Sealed;
 use crate::error::{Error, blocking};
-use crate::named::{NamedStreams, Site, namespaces, table_of};
-use crate::streams::Streams;
+use crate::registry::Streams;
+use crate::site::OpenSite;
+use crate::site::claim::namespaces;
+use crate::site::name::table_of;
 
 /// How old a list of namespaces or tables may be, and how long a request waits for a newer one.
 const LIST_AGAIN: Duration = Duration::from_secs(1);
@@ -21,7 +23,7 @@ const LIST_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct SharedStore {
-    named: NamedStreams,
+    site: Arc<OpenSite>,
     streams: Streams,
     /// The name of the store's bucket, as engines know it.
     bucket: String,
@@ -32,74 +34,87 @@ pub(super) struct SharedStore {
     opened: Mutex<HashMap<String, Arc<Namespace>>>,
 }
 
+/// Names, each with its folder.
+type Names = Arc<BTreeMap<String, String>>;
+
 #[derive(Debug, Default)]
 struct List {
     /// With the time at which the store was asked.
-    known: Mutex<Option<(Vec<String>, Duration)>>,
+    known: Mutex<Option<(Names, Duration)>>,
     /// Held while the store is asked.
     asking: Arc<Turn<()>>,
 }
 
 impl SharedStore {
-    pub(super) fn new(
-        named: NamedStreams,
-        streams: &Streams,
-        bucket: &str,
-        stale_max: Duration,
-    ) -> SharedStore {
-        let (lists, opened) = Default::default();
-        SharedStore { named, streams: streams.clone(), bucket: bucket.to_owned(), stale_max, lists, opened }
+    /// `None` for a daemon without named streams.
+    pub(super) fn new(streams: &Streams, bucket: &str, stale_max: Duration) -> Option<SharedStore> {
+        let (site, (lists, opened)) = (Arc::clone(streams.open_site().ok()?), Default::default());
+        Some(SharedStore {
+            site,
+            streams: streams.clone(),
+            bucket: bucket.to_owned(),
+            stale_max,
+            lists,
+            opened,
+        })
     }
 
     /// The daemon's own namespace is there whatever the store does.
     pub(super) async fn namespaces(&self) -> Vec<String> {
-        let mut all = self.list(None).await.unwrap_or_default();
-        all.push(self.named.site().namespace.clone());
-        all
+        self.list(None).await.unwrap_or_default().keys().chain([&self.site.site.namespace]).cloned().collect()
     }
 
     pub(super) async fn has(&self, namespace: &str) -> bool {
-        namespace == self.named.site().namespace
+        namespace == self.site.site.namespace
             || self.namespaces().await.iter().any(|known| known == namespace)
     }
 
     fn is_live(&self, namespace: &str) -> bool {
-        namespace == self.named.site().namespace && !self.named.is_lost()
+        namespace == self.site.site.namespace && self.site.tenure.expect_not_lost().is_ok()
     }
 
     pub(super) async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
         if self.is_live(namespace) {
-            return Ok(self.named.tables());
+            return Ok(self.streams.tables());
         }
-        self.list(Some(namespace)).await
+        Ok(self.list(Some(namespace)).await?.keys().cloned().collect())
     }
 
-    /// Returns the dataset of a table. The name of its stream finds it too.
+    /// The name of its stream finds a table too.
+    pub(super) async fn has_table(&self, namespace: &str, name: &str) -> Result<bool, Error> {
+        if self.is_live(namespace) {
+            return Ok(self.streams.of_table(&table_of(name))?.is_some());
+        }
+        Ok(self.list(Some(namespace)).await?.contains_key(&table_of(name)))
+    }
+
+    /// Returns the dataset of a table.
     pub(super) async fn dataset(&self, namespace: &str, name: &str) -> Result<Option<Arc<Namespace>>, Error> {
-        let (table, site) = (table_of(name), self.named.site());
-        let live = self.named.of_table(&table).filter(|_| self.is_live(namespace));
-        if live.is_none() && self.is_live(namespace) {
-            return self.named.expect_readable(&table).map(|()| None);
-        }
-        if live.is_none() && !self.tables(namespace).await?.contains(&table) {
-            return Ok(None);
-        }
-        let (key, mut opened) = (format!("{namespace}.{table}"), locked(&self.opened));
+        let table = table_of(name);
+        let (folder, live) = if self.is_live(namespace) {
+            let Some(stream) = self.streams.of_table(&table)? else { return Ok(None) };
+            (stream.folder().await?, Some(Arc::clone(&stream.own()?.output)))
+        } else {
+            let Some(folder) = self.list(Some(namespace)).await?.get(&table).cloned() else {
+                return Ok(None);
+            };
+            (folder, None)
+        };
+        let (key, location) =
+            (format!("{namespace}.{table}"), format!("s3://{}/{namespace}/{folder}", self.bucket));
         let is_same = |known: &&Arc<Namespace>| match (&known.contents, &live) {
-            (Contents::Live(known), Some(named)) => Arc::ptr_eq(known, &named.output),
+            _ if known.location() != location => false,
+            (Contents::Live(known), Some(output)) => Arc::ptr_eq(known, output),
             (contents, live) => matches!(contents, Contents::Sealed(_)) && live.is_none(),
         };
+        let mut opened = locked(&self.opened);
         if let Some(known) = opened.get(&key).filter(is_same) {
             return Ok(Some(Arc::clone(known)));
         }
-        let store = site.store_of(namespace, &table);
-        let contents = match live {
-            Some(named) => Contents::Live(Arc::clone(&named.output)),
-            None => {
-                Contents::Sealed(Sealed::new(&store, store.url().starts_with("file:"), self.streams.clock()))
-            }
-        };
-        let location = format!("s3://{}/{namespace}/{table}", self.bucket);
+        let store = self.site.site.cards_of(namespace).store_in(&folder);
+        let sealed =
+            || Contents::Sealed(Sealed::new(&store, store.url().starts_with("file:"), self.streams.clock()));
+        let contents = live.map_or_else(sealed, Contents::Live);
         let dataset =
             Arc::new(Namespace::new((location, store), contents, self.streams.objects(), self.stale_max));
         opened.insert(key, Arc::clone(&dataset));
@@ -119,7 +134,7 @@ impl SharedStore {
     pub(super) fn look_again(&self) {
         let mut opened = locked(&self.opened);
         opened.retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {
-            (Contents::Live(_), Some((_, table))) => self.named.of_table(table).is_some(),
+            (Contents::Live(_), Some((_, table))) => matches!(self.streams.of_table(table), Ok(Some(_))),
             _ => true,
         });
         let sealed = opened.values().filter_map(|dataset| dataset.sealed());
@@ -127,10 +142,10 @@ impl SharedStore {
     }
 
     /// Returns a recent list, or the last one while the store does not answer.
-    async fn list(&self, namespace: Option<&str>) -> Result<Vec<String>, Error> {
+    async fn list(&self, namespace: Option<&str>) -> Result<Names, Error> {
         let (namespace, clock) = (namespace.map(str::to_owned), self.streams.clock().clone());
         let list = Arc::clone(locked(&self.lists).entry(namespace.clone()).or_default());
-        let (own, site, began) = (Arc::clone(&list), self.named.site().clone(), clock.monotonic());
+        let (own, site, began) = (Arc::clone(&list), Arc::clone(&self.site), clock.monotonic());
         let asked = timeout(LIST_MAX, async move {
             let turn = Arc::clone(&own.asking).lock_owned().await;
             if locked(&own.known).as_ref().is_some_and(|(_, at)| began.saturating_sub(*at) < LIST_AGAIN) {
@@ -139,18 +154,24 @@ impl SharedStore {
             blocking(move || {
                 let (at, _turn) = (clock.monotonic(), turn);
                 let names = names_in(&site, namespace.as_deref())?;
-                *locked(&own.known) = Some((names, at));
+                *locked(&own.known) = Some((Arc::new(names), at));
                 Ok(())
             })
             .await
         });
         let silent = |_| Err(Error::Later("the store does not answer".to_owned()));
         let asked = asked.await.unwrap_or_else(silent);
-        let known = locked(&list.known).as_ref().map(|(names, _)| names.clone());
-        known.map_or_else(|| asked.map(|()| Vec::new()), Ok)
+        let known = locked(&list.known).as_ref().map(|(names, _)| Arc::clone(names));
+        known.map_or_else(|| asked.map(|()| Names::default()), Ok)
     }
 }
 
-fn names_in(site: &Site, namespace: Option<&str>) -> Result<Vec<String>, Error> {
-    namespace.map_or_else(|| namespaces(&site.store), |namespace| Ok(site.store.place().folders(namespace)?))
+fn names_in(
+    OpenSite { site, .. }: &OpenSite,
+    namespace: Option<&str>,
+) -> Result<BTreeMap<String, String>, Error> {
+    match namespace {
+        Some(namespace) => site.cards_of(namespace).folders(),
+        None => Ok(namespaces(&site.store)?.into_iter().map(|name| (name.clone(), name)).collect()),
+    }
 }

@@ -5,6 +5,7 @@ use rtrans::{AppendKey, Batch, Level, TransId, TypeNo};
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
+use crate::log::producers::Sequence;
 use crate::log::record_ref::RecordRef;
 
 /// The most records of one append. Each takes memory besides its bytes until the append is written.
@@ -23,6 +24,8 @@ pub struct Append {
     pub form: Form,
     /// The idempotency key. The same append has the same key when it is sent again.
     pub key: Option<String>,
+    /// Which batch of a producer it is. It is then stored once however often it is sent, and its key does not count.
+    pub sequence: Option<Sequence>,
     /// The records.
     pub body: Bytes,
 }
@@ -37,6 +40,8 @@ pub enum Form {
     Lines,
     /// Each record follows its length: 4 bytes, little-endian.
     Frames,
+    /// The same, and each record is an [envelope](sealer::Envelope) that the daemon has made.
+    Envelopes,
 }
 
 /// The result of an append.
@@ -59,6 +64,7 @@ impl Append {
             behind: None,
             form: Form::Whole,
             key: None,
+            sequence: None,
             body: body.into(),
         }
     }
@@ -87,7 +93,7 @@ impl Append {
         let cut = match self.form {
             Form::Whole => return Ok(add(all, rest)),
             Form::Lines => first_line,
-            Form::Frames => first_frame,
+            Form::Frames | Form::Envelopes => first_frame,
         };
         for _ in 0..=RECORDS_MAX {
             if rest.is_empty() {

@@ -46,11 +46,11 @@ impl Readings {
         Ok(true)
     }
 
-    /// Sets the position of a consumer. `generation` says how many logs were in this one's place before.
+    /// Sets the position of a consumer. `is_foreign` says that somebody has put the log in the place of another.
     /// Returns whether the consumer is new.
     pub(crate) fn commit(
         &self,
-        (log, generation): (&Reader, u64),
+        (log, is_foreign): (&Reader, bool),
         name: &str,
         record: RecordRef,
         clock: &Clock,
@@ -65,7 +65,7 @@ impl Readings {
         })?;
         let (position, _) = record.find(log)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
-            if read.is_none() && generation > 0 {
+            if read.is_none() && is_foreign {
                 return Err(Error::OldId(
                     "another log is in the place of the one that this id is of".to_owned(),
                 ));

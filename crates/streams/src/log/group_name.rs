@@ -31,6 +31,11 @@ pub(crate) fn consumer_of(group: &str) -> String {
     name
 }
 
+/// Returns the group of a consumer, unless its name had to be changed.
+pub(crate) fn group_of(consumer: &str) -> Option<&str> {
+    consumer.strip_prefix(AS_IT_IS)
+}
+
 pub(crate) fn is_of_group(consumer: &str) -> bool {
     consumer.starts_with(AS_IT_IS) || consumer.starts_with(CHANGED)
 }

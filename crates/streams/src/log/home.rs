@@ -1,7 +1,7 @@
 //! `Home`: where the log of a stream is.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use host::{Clock, Disk};
 use rtrans::{Create, Error, Log, Options, Reader, Threads, WhenFull};
@@ -21,6 +21,8 @@ pub enum Home {
         dir: PathBuf,
         /// The name of the stream.
         stream: String,
+        /// The directory itself, if it is on a simulated disk.
+        simulated: Option<Disk>,
     },
     /// At the root of a simulated disk. The log has no threads of its own there.
     Simulated(Disk),
@@ -29,25 +31,49 @@ pub enum Home {
 impl Home {
     pub(crate) fn reader(&self) -> Result<Reader, Error> {
         match self {
+            Home::Simulated(disk) | Home::Own { simulated: Some(disk), .. } => Reader::open_on(disk),
             Home::Dir(dir) | Home::Own { dir, .. } => Reader::open(dir),
-            Home::Simulated(disk) => Reader::open_on(disk),
         }
     }
 
     pub(crate) fn writer(&self, clock: &Clock) -> Result<Log, Error> {
+        self.open(clock, Create::Never)
+    }
+
+    /// Opens the log in a directory that exists, and makes it if there is none.
+    pub(crate) fn new_writer(&self, clock: &Clock) -> Result<Log, Error> {
+        self.open(clock, Options::default().create)
+    }
+
+    fn open(&self, clock: &Clock, create: Create) -> Result<Log, Error> {
         let options = Options {
-            create: Create::Never,
+            create,
             when_full: WhenFull::Refuse,
             record_bytes_max: RECORD_BYTES_MAX,
             ..Options::default()
         };
-        match self {
-            Home::Dir(dir) => Log::open(dir, options),
-            // A file that is used again keeps old records in its unwritten part, where no erasure would find them.
-            Home::Own { dir, .. } => {
-                Log::open(dir, options).and_then(|log| log.never_reuse_files().map(|()| log))
+        let log = match self {
+            Home::Simulated(disk) | Home::Own { simulated: Some(disk), .. } => {
+                Log::open_on(disk, clock, Options { threads: Threads::None, ..options })
             }
-            Home::Simulated(disk) => Log::open_on(disk, clock, Options { threads: Threads::None, ..options }),
+            // The log words the error for a directory that is missing.
+            Home::Dir(dir) | Home::Own { dir, .. } if create == Create::Never => Log::open(dir, options),
+            Home::Dir(dir) | Home::Own { dir, .. } => {
+                Log::open_on(&Disk::open_existing(dir)?, clock, options)
+            }
+        }?;
+        // A file that is used again keeps old records in its unwritten part, where no erasure would find them.
+        if matches!(self, Home::Own { .. }) {
+            log.never_reuse_files()?;
+        }
+        Ok(log)
+    }
+
+    /// Returns the path of its directory.
+    pub fn path(&self) -> &Path {
+        match self {
+            Home::Dir(dir) | Home::Own { dir, .. } => dir,
+            Home::Simulated(disk) => disk.root(),
         }
     }
 
@@ -62,8 +88,8 @@ impl Home {
     /// Returns the free bytes on the log's disk.
     pub fn free_bytes(&self) -> Option<u64> {
         let space = match self {
+            Home::Simulated(disk) | Home::Own { simulated: Some(disk), .. } => disk.space(),
             Home::Dir(dir) | Home::Own { dir, .. } => Disk::open_existing(dir).ok()?.space(),
-            Home::Simulated(disk) => disk.space(),
         };
         Some(space.ok()?.free)
     }
@@ -71,9 +97,6 @@ impl Home {
 
 impl fmt::Display for Home {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Home::Dir(dir) | Home::Own { dir, .. } => dir.display().fmt(f),
-            Home::Simulated(disk) => disk.root().display().fmt(f),
-        }
+        self.path().display().fmt(f)
     }
 }

@@ -1,7 +1,9 @@
 //! The idempotency keys of appends. An append that is sent again with its key is in the log only once.
 
 use std::collections::{HashMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rtrans::{AppendKey, KeyedAppend, Level};
 use tokio::sync::OnceCell;
@@ -9,9 +11,17 @@ use tokio::sync::OnceCell;
 use crate::error::Error;
 use crate::log::append::Appended;
 
-/// How many outcomes this process remembers. The log itself keeps the last thousand keys for the next
-/// process.
-const KEYS_MAX: usize = 100_000;
+/// How many keys of one log this process remembers: at least those that the log itself keeps for the next process.
+const KEYS: RangeInclusive<usize> = 1024..=100_000;
+
+/// The logs that want more than the least share so many keys in equal parts. Each takes about 175 bytes.
+const SHARED_KEYS_MAX: usize = 400_000;
+
+/// The room for keys that all logs of a process share. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyRoom {
+    sharers: Arc<AtomicUsize>,
+}
 
 /// The outcomes of appends, by key.
 #[derive(Debug, Default)]
@@ -19,6 +29,29 @@ pub(crate) struct Keys {
     known: HashMap<[u8; 16], Attempt>,
     /// The oldest key first.
     order: VecDeque<[u8; 16]>,
+    /// Set once it has more keys than the least.
+    share: Option<Share>,
+}
+
+/// A log's claim to a part of the room. Dropping it gives the part to the others.
+#[derive(Debug)]
+struct Share(KeyRoom);
+
+impl Share {
+    fn of(room: &KeyRoom) -> Share {
+        room.sharers.fetch_add(1, Ordering::Relaxed);
+        Share(room.clone())
+    }
+
+    fn keys_max(&self) -> usize {
+        (SHARED_KEYS_MAX / self.0.sharers.load(Ordering::Relaxed).max(1)).clamp(*KEYS.start(), *KEYS.end())
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.0.sharers.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 #[derive(Debug)]
@@ -31,7 +64,7 @@ impl Keys {
     /// Returns the keys of the appends that are already in the log.
     pub(crate) fn of_log(appends: impl IntoIterator<Item = KeyedAppend>) -> Keys {
         let mut keys = Keys::default();
-        for append in appends {
+        for append in appends.into_iter().filter(|append| append.key.series().is_none()) {
             // Records that were there when the log was opened are durable.
             let appended =
                 Appended { first: Some(append.first), records: append.count.into(), reached: Level::Disk };
@@ -42,22 +75,37 @@ impl Keys {
 
     /// Returns the outcome of the append with this key. For a new key it is still empty. Fails if the key was
     /// used for other content.
-    pub(crate) fn attempt(&mut self, key: AppendKey) -> Result<Arc<OnceCell<Appended>>, Error> {
+    pub(crate) fn attempt(
+        &mut self,
+        key: AppendKey,
+        room: &KeyRoom,
+    ) -> Result<Arc<OnceCell<Appended>>, Error> {
         if let Some(attempt) = self.known.get(&key.key) {
             let is_same = attempt.digest == key.digest;
             return is_same.then(|| Arc::clone(&attempt.outcome)).ok_or(Error::KeyReused);
         }
         let outcome = Arc::new(OnceCell::new());
         self.put(key, Arc::clone(&outcome));
+        if self.order.len() > *KEYS.start() {
+            self.share.get_or_insert_with(|| Share::of(room));
+            self.fit();
+        }
         Ok(outcome)
     }
 
-    fn put(&mut self, key: AppendKey, outcome: Arc<OnceCell<Appended>>) {
-        if self.order.len() == KEYS_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
+    /// Forgets the oldest keys beyond its part of the room. The part shrinks when other logs want one too.
+    pub(crate) fn fit(&mut self) {
+        let Some(keys_max) = self.share.as_ref().map(Share::keys_max) else { return };
+        for oldest in self.order.drain(..self.order.len().saturating_sub(keys_max)) {
             self.known.remove(&oldest);
         }
+        if self.order.capacity() > 2 * (keys_max + 1) {
+            self.known.shrink_to_fit();
+            self.order.shrink_to_fit();
+        }
+    }
+
+    fn put(&mut self, key: AppendKey, outcome: Arc<OnceCell<Appended>>) {
         if self.known.insert(key.key, Attempt { digest: key.digest, outcome }).is_none() {
             self.order.push_back(key.key);
         }
@@ -77,24 +125,40 @@ mod tests {
 
     #[test]
     fn a_key_stands_for_one_append() {
-        let mut keys = Keys::default();
+        let (mut keys, room) = (Keys::default(), KeyRoom::default());
         let key = |key: &str, body: &[u8]| append_key(key, 1, body);
-        let first = keys.attempt(key("k", b"a")).unwrap();
-        assert!(Arc::ptr_eq(&first, &keys.attempt(key("k", b"a")).unwrap()));
-        assert!(matches!(keys.attempt(key("k", b"b")), Err(Error::KeyReused)));
-        assert!(keys.attempt(append_key("k", 2, b"a")).is_err());
-        for number in 0..KEYS_MAX {
-            keys.attempt(key(&number.to_string(), b"a")).unwrap();
+        let first = keys.attempt(key("k", b"a"), &room).unwrap();
+        assert!(Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &room).unwrap()));
+        assert!(matches!(keys.attempt(key("k", b"b"), &room), Err(Error::KeyReused)));
+        assert!(keys.attempt(append_key("k", 2, b"a"), &room).is_err());
+        for number in 0..*KEYS.end() {
+            keys.attempt(key(&number.to_string(), b"a"), &room).unwrap();
         }
-        assert!(!Arc::ptr_eq(&first, &keys.attempt(key("k", b"a")).unwrap()), "it was forgotten");
-        assert_eq!(keys.known.len(), KEYS_MAX);
+        assert!(!Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &room).unwrap()), "it was forgotten");
+        assert_eq!(keys.known.len(), *KEYS.end());
+    }
+
+    #[test]
+    fn all_logs_share_one_room_and_each_keeps_its_last_keys() {
+        let (room, mut all) = (KeyRoom::default(), Vec::new());
+        let key = |number: u128| AppendKey { key: number.to_le_bytes(), digest: 0 };
+        for _ in 0..8 {
+            let mut keys = Keys::default();
+            (0..60_000).for_each(|number| drop(keys.attempt(key(number), &room)));
+            all.push(keys);
+        }
+        all.iter_mut().for_each(Keys::fit);
+        assert_eq!(all.iter().map(|keys| keys.known.len()).sum::<usize>(), SHARED_KEYS_MAX);
+        assert!(all.iter().all(|keys| keys.known.contains_key(&key(59_999).key)));
+        all.truncate(1);
+        assert_eq!(all[0].share.as_ref().unwrap().keys_max(), *KEYS.end());
     }
 
     #[test]
     fn an_append_of_an_earlier_process_is_known() {
         let key = append_key("k", 1, b"a");
         let mut keys = Keys::of_log([KeyedAppend { key, first: TransId::FIRST, count: 2 }]);
-        let outcome = keys.attempt(key).unwrap();
+        let outcome = keys.attempt(key, &KeyRoom::default()).unwrap();
         assert_eq!(
             outcome.get().map(|appended| (appended.first, appended.records)),
             Some((Some(TransId::FIRST), 2))

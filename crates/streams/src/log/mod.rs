@@ -2,13 +2,16 @@
 
 pub(crate) mod append;
 pub(crate) mod consumers;
+mod counting;
+pub(crate) mod flow;
 pub(crate) mod group_name;
 pub(crate) mod home;
-mod idempotency;
+pub(crate) mod idempotency;
 pub(crate) mod keep;
 pub(crate) mod producers;
 pub(crate) mod read;
 pub(crate) mod record_ref;
+pub(crate) mod renumbering;
 pub(crate) mod state;
 pub(crate) mod stream_log;
 pub(crate) mod trim;

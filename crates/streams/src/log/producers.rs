@@ -8,12 +8,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared, ready};
+use futures_util::future::{Shared, ready};
 use rtrans::{AppendKey, Batch, KeyedAppend, Level, Log, TransId};
 use tokio::sync::Mutex;
 
-use crate::error::Error;
+use crate::error::{Answer, Error};
 use crate::log::append::Appended;
+use crate::log::counting::Counting;
 
 /// How many producers of one log this process remembers. The one that has been silent for longest is forgotten first.
 const PRODUCERS_MAX: usize = 4096;
@@ -23,10 +24,6 @@ const BATCHES_MAX: usize = 8;
 
 /// Sequence numbers begin anew at this one.
 const SEQUENCES: u64 = 1 << 31;
-
-/// These tell a producer's key from the digest of an idempotency key.
-const KEY_MARK: [u8; 2] = *b"sq";
-const DIGEST_MARK: u32 = u32::from_le_bytes(*b"SEQ1");
 
 /// Says which batch of a producer an append is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +37,7 @@ pub struct Sequence {
 }
 
 /// The outcome of an append that is in the log's queue, or was there.
-pub(crate) type Written = Shared<BoxFuture<'static, Result<Appended, Error>>>;
+pub(crate) type Written = Shared<Answer<Appended>>;
 
 /// The producers of one log, each with the turn in which it was last heard.
 #[derive(Debug, Default)]
@@ -70,22 +67,13 @@ struct Sent {
 
 impl Sequence {
     fn key(self) -> AppendKey {
-        let key = [
-            &self.producer.to_le_bytes()[..],
-            &self.epoch.to_le_bytes(),
-            &self.first.to_le_bytes(),
-            &KEY_MARK,
-        ]
-        .concat();
-        AppendKey { key: key.try_into().expect("the parts have 16 bytes"), digest: DIGEST_MARK }
+        let ([low, high], [a, b, c, d]) = (self.epoch.to_le_bytes(), self.first.to_le_bytes());
+        AppendKey::in_series(self.producer, [low, high, a, b, c, d])
     }
 
-    fn of(AppendKey { key, digest }: AppendKey) -> Option<Sequence> {
-        let (producer, rest) =
-            key.strip_suffix(&KEY_MARK).filter(|_| digest == DIGEST_MARK)?.split_first_chunk()?;
-        let (epoch, first) = rest.split_first_chunk()?;
-        let first = u32::from_le_bytes(first.try_into().ok()?);
-        Some(Sequence { producer: u64::from_le_bytes(*producer), epoch: u16::from_le_bytes(*epoch), first })
+    fn of(key: AppendKey) -> Option<Sequence> {
+        let (producer, [low, high, first @ ..]) = key.series()?;
+        Some(Sequence { producer, epoch: u16::from_le_bytes([low, high]), first: u32::from_le_bytes(first) })
     }
 }
 
@@ -123,8 +111,8 @@ impl Producer {
         &mut self,
         log: &Log,
         batch: Batch<'_>,
-        sequence: Sequence,
-        count: u64,
+        (sequence, count): (Sequence, u64),
+        counting: Counting,
     ) -> Result<Written, Error> {
         let mut batch = batch.key(sequence.key());
         let ticket = loop {
@@ -144,7 +132,7 @@ impl Producer {
             batch = plain;
         };
         let last = ticket.id().and_then(|first| TransId::new(first.get() + count - 1));
-        let written = written(ticket);
+        let written = counting.outcome_of(ticket).shared();
         self.note(sequence, count, last, written.clone());
         Ok(written)
     }
@@ -185,14 +173,6 @@ impl Producer {
         self.batches.push_back(Sent { first, count, last, written });
         self.next = u32::try_from((u64::from(first) + count) % SEQUENCES).ok();
     }
-}
-
-pub(crate) fn written(ticket: rtrans::Ticket) -> Written {
-    let outcome = async {
-        let appended = ticket.await?;
-        Ok(Appended { first: appended.first, records: appended.count, reached: appended.reached })
-    };
-    outcome.boxed().shared()
 }
 
 #[cfg(test)]

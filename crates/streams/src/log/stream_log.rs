@@ -5,16 +5,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
+use futures_util::FutureExt;
 use host::{Clock, locked};
-use rtrans::{KeyedAppend, Level, Log, Reader};
+use rtrans::{Batch, KeyedAppend, Level, Log, Reader};
 use tokio::sync::watch;
 
-use crate::error::{Error, blocking};
-use crate::log::append::{Append, Appended};
+use crate::error::{Answer, Error, blocking};
+use crate::log::append::{Append, Appended, Form};
 use crate::log::consumers::Readings;
+use crate::log::counting::Counting;
+use crate::log::flow::Flow;
 use crate::log::home::Home;
-use crate::log::idempotency::Keys;
-use crate::log::producers::{Producers, Sequence, written};
+use crate::log::idempotency::{KeyRoom, Keys};
+use crate::log::producers::Producers;
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
@@ -27,7 +30,9 @@ pub(crate) struct StreamLog {
     was_written: AtomicBool,
     is_closed: AtomicBool,
     keys: Mutex<Keys>,
+    key_room: KeyRoom,
     producers: Mutex<Producers>,
+    flow: Arc<(Mutex<Flow>, Clock)>,
     /// Why the last append failed, if the log is to blame.
     pub(crate) refusal: ArcSwapOption<Refusal>,
     pub(crate) refused: AtomicU64,
@@ -42,6 +47,8 @@ pub(crate) struct Opened {
     pub(crate) writer: Option<Log>,
     /// How many other logs were in its home before.
     pub(crate) generation: u64,
+    /// Whether somebody else has put it in the place of another.
+    pub(crate) is_foreign: bool,
     pub(crate) readings: Arc<Readings>,
 }
 
@@ -54,7 +61,7 @@ pub(crate) struct Refusal {
 }
 
 impl StreamLog {
-    pub(crate) fn new(home: Home, clock: &Clock) -> StreamLog {
+    pub(crate) fn new(home: Home, clock: &Clock, key_room: &KeyRoom) -> StreamLog {
         let (opened, turn, was_written, is_closed, keys, producers, refusal, refused, changes) =
             Default::default();
         StreamLog {
@@ -65,7 +72,9 @@ impl StreamLog {
             was_written,
             is_closed,
             keys,
+            key_room: key_room.clone(),
             producers,
+            flow: Arc::new((Mutex::default(), clock.clone())),
             refusal,
             refused,
             changes,
@@ -78,6 +87,8 @@ impl StreamLog {
         if let Some(opened) = &known {
             match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
                 Err(rtrans::Error::Replaced { .. }) => {}
+                // It is being replaced.
+                Err(rtrans::Error::Closed) if !self.is_closed.load(Ordering::Relaxed) => {}
                 // The reader of a writer ends with it, but the files can still be read.
                 Err(rtrans::Error::Locked { .. } | rtrans::Error::Poisoned(_)) if opened.writer.is_some() => {
                     return self.read_apart(opened);
@@ -102,7 +113,13 @@ impl StreamLog {
         if generation > 0 {
             tracing::warn!(log = %self.home, "another log is in its place, and is offered from now on");
         }
-        Ok(self.put(Opened { reader, writer, generation, readings: Arc::default() }))
+        Ok(self.put(Opened {
+            reader,
+            writer,
+            generation,
+            is_foreign: generation > 0,
+            readings: Arc::default(),
+        }))
     }
 
     fn open_writer(&self) -> Result<Log, rtrans::Error> {
@@ -178,6 +195,30 @@ impl StreamLog {
         Ok(())
     }
 
+    /// Lets a function put another log into its home, and goes on with whichever is there afterwards. The function gets the
+    /// only writer of the old log, and has to close it first. Appends and readers wait meanwhile.
+    pub(crate) fn replace(&self, put_another: impl FnOnce(Log) -> Result<(), Error>) -> Result<(), Error> {
+        let old = self.written()?;
+        let _turn = locked(&self.turn);
+        let closed = old.writer.clone().map_or(Ok(()), Log::close);
+        let replaced = closed.and_then(|()| self.open_writer()).map_err(Error::from).and_then(put_another);
+        let (log, generation) = (self.open_writer()?, old.generation + 1);
+        let (reader, readings) = (log.reader().clone(), Arc::default());
+        self.put(Opened { reader, writer: Some(log), generation, is_foreign: old.is_foreign, readings });
+        self.changes.send_replace(());
+        replaced
+    }
+
+    /// Returns how many records it has got of late.
+    pub(crate) fn flow(&self) -> &Mutex<Flow> {
+        &self.flow.0
+    }
+
+    /// Gives back the room for keys that other logs have asked for.
+    pub(crate) fn fit_keys(&self) {
+        locked(&self.keys).fit();
+    }
+
     /// Makes all records durable, and lets other processes write the log.
     pub(crate) fn close(&self) -> Result<(), rtrans::Error> {
         let _turn = locked(&self.turn);
@@ -185,27 +226,27 @@ impl StreamLog {
         self.opened.load().as_ref().and_then(|opened| opened.writer.clone()).map_or(Ok(()), Log::close)
     }
 
-    /// Appends records. An append that is sent several times with one key is appended once.
-    pub(crate) async fn append(self: &Arc<Self>, append: Append) -> Result<Appended, Error> {
-        self.note_outcome(self.try_append(&append).await, append.body.len())
-    }
-
-    /// Puts an append into the log's queue, after those of earlier calls. The future that it returns has to be awaited.
-    pub(crate) async fn enqueue(
-        self: &Arc<Self>,
-        append: Append,
-        sequence: Option<Sequence>,
-    ) -> Result<impl Future<Output = Result<Appended, Error>> + use<>, Error> {
-        let queued = async {
-            let opened = self.to_append().await?;
-            let (log, batch) = (opened.writer.as_ref().ok_or(rtrans::Error::Closed)?, append.batch()?);
-            let Some(sequence) = sequence else { return Ok(written(log.enqueue(&batch).await?)) };
-            let producer = locked(&self.producers).get(sequence.producer);
-            producer.lock().await.enqueue(log, batch, sequence, append.count()? as u64).await
-        };
+    /// Puts an append into the log's queue, after those of earlier calls. One that is sent several times with one key, or
+    /// with one sequence, is appended once.
+    pub(crate) async fn begin(self: &Arc<Self>, append: Append) -> Result<Answer<Appended>, Error> {
         let (own, bytes) = (Arc::clone(self), append.body.len());
-        let written = queued.await.inspect_err(|error| drop(self.note_outcome(Err(error.clone()), bytes)))?;
-        Ok(async move { own.note_outcome(written.await, bytes) })
+        let noted = |error: &Error| drop(self.note_outcome(Err(error.clone()), bytes));
+        let opened = self.to_append().await.inspect_err(noted)?;
+        let queued = self.enqueue(&opened, &append).await;
+        // A producer of envelopes relies on their order, so it must hear of a failure before it sends the next ones.
+        let is_ordered = append.form == Form::Envelopes;
+        let queued = if is_ordered { Ok(queued.inspect_err(noted)?) } else { queued };
+        let answer = async move {
+            let mut appended = async { queued?.await }.await;
+            if appended.is_err() && !is_ordered && !opened.is_written() {
+                // The writer found out that it no longer owns the log, and has acknowledged nothing. So the append can
+                // be repeated with a new writer.
+                let again = async { own.enqueue(&own.to_append().await?, &append).await?.await };
+                appended = Box::pin(again).await;
+            }
+            own.note_outcome(appended, bytes)
+        };
+        Ok(answer.boxed())
     }
 
     /// Tells those who wait for records, or notes why the log has refused an append of so many bytes.
@@ -239,17 +280,6 @@ impl StreamLog {
         appended
     }
 
-    async fn try_append(self: &Arc<Self>, append: &Append) -> Result<Appended, Error> {
-        let opened = self.to_append().await?;
-        let appended = self.append_to(&opened, append).await;
-        if appended.is_ok() || opened.is_written() {
-            return appended;
-        }
-        // The writer found out that it no longer owns the log, and has acknowledged nothing. So the append can be
-        // repeated with a new writer.
-        self.append_to(&self.to_append().await?, append).await
-    }
-
     /// Returns the log for an append. Does not check its home, because the writer notices by itself if the log is
     /// replaced.
     async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
@@ -261,41 +291,61 @@ impl StreamLog {
         blocking(move || Ok(log.written()?)).await
     }
 
-    async fn append_to(&self, opened: &Arc<Opened>, append: &Append) -> Result<Appended, Error> {
-        let Some(key) = append.digests() else { return opened.append(append, None).await };
-        let outcome = locked(&self.keys).attempt(key)?;
-        let (writing, own) = (Arc::clone(opened), append.clone());
+    async fn enqueue(&self, opened: &Arc<Opened>, append: &Append) -> Result<Answer<Appended>, Error> {
+        let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
+        let counting = Counting { flow: Arc::clone(&self.flow), bytes: append.body.len() };
+        if let Some(sequence) = append.sequence {
+            let (producer, count) = (locked(&self.producers).get(sequence.producer), append.count()? as u64);
+            let written =
+                producer.lock().await.enqueue(log, append.batch()?, (sequence, count), counting).await?;
+            return Ok(written.boxed());
+        }
+        let Some(key) = append.digests() else {
+            return Ok(counting.outcome_of(log.enqueue(&opened.batch_of(append)?).await?));
+        };
+        let outcome = locked(&self.keys).attempt(key, &self.key_room)?;
+        let (opened, log, append) = (Arc::clone(opened), log.clone(), append.clone());
         // The append continues if the caller goes away, because the caller may send it again and wait for its
         // outcome.
         let written = tokio::spawn(async move {
-            outcome.get_or_try_init(|| writing.append(&own, Some(key))).await.copied()
+            let write =
+                async || counting.outcome_of(log.enqueue(&opened.batch_of(&append)?.key(key)).await?).await;
+            let appended = *outcome.get_or_try_init(write).await?;
+            if append.level != Level::Disk || appended.reached == Level::Disk {
+                return Ok(appended);
+            }
+            // The first append with this key asked for less.
+            log.sync_async().await?;
+            Ok(Appended { reached: Level::Disk, ..appended })
         });
-        let appended = written.await.unwrap_or(Err(Error::Interrupted))?;
-        if append.level != Level::Disk || appended.reached == Level::Disk {
-            return Ok(appended);
-        }
-        // The first append with this key asked for less.
-        opened.writer.as_ref().ok_or(rtrans::Error::Closed)?.sync_async().await?;
-        Ok(Appended { reached: Level::Disk, ..appended })
+        Ok(written.map(|joined| joined.unwrap_or(Err(Error::Interrupted))).boxed())
     }
 }
 
 impl Opened {
     fn with(&self, reader: Reader, writer: Option<Log>) -> Opened {
-        Opened { reader, writer, generation: self.generation, readings: Arc::clone(&self.readings) }
+        Opened {
+            reader,
+            writer,
+            generation: self.generation,
+            is_foreign: self.is_foreign,
+            readings: Arc::clone(&self.readings),
+        }
     }
 
     /// Returns whether this process can append. If another process took over the log, or the log was replaced, it
     /// has to be opened again.
     fn is_written(&self) -> bool {
         let is_out = |log: &Log| {
-            matches!(log.failure(), Some(rtrans::Error::Locked { .. } | rtrans::Error::Replaced { .. }))
+            matches!(
+                log.failure(),
+                Some(rtrans::Error::Locked { .. } | rtrans::Error::Replaced { .. } | rtrans::Error::Closed)
+            )
         };
         self.writer.as_ref().is_some_and(|log| !is_out(log))
     }
 
-    async fn append(&self, append: &Append, key: Option<rtrans::AppendKey>) -> Result<Appended, Error> {
-        let log = self.writer.as_ref().ok_or(rtrans::Error::Closed)?;
+    fn batch_of<'a>(&self, append: &'a Append) -> Result<Batch<'a>, Error> {
         let mut batch = append.batch()?;
         if let Some(behind) = append.behind {
             let (last, rollback) = behind.find(&self.reader)?;
@@ -310,11 +360,7 @@ impl Opened {
             }
             batch = batch.expect_last(last);
         }
-        if let Some(key) = key {
-            batch = batch.key(key);
-        }
-        let appended = log.enqueue(&batch).await?.await?;
-        Ok(Appended { first: appended.first, records: appended.count, reached: appended.reached })
+        Ok(batch)
     }
 }
 

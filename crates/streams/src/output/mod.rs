@@ -59,8 +59,8 @@ pub struct Output {
     log: Arc<StreamLog>,
     scratch: Scratch,
     settings: Mutex<OutputSettings>,
-    /// The plan that the tables and the sealer both use. `None` until it could be read.
-    plan: Mutex<Option<Arc<Plan>>>,
+    /// The plan that the tables and the sealer both use. `None` until it could be read. With the revision of its source.
+    plan: Mutex<Option<(Arc<Plan>, u64)>>,
     /// Locked while the store is opened, which takes no request.
     tables: Mutex<Option<Arc<Tables>>>,
     /// Locked for a whole step of the sealer.
@@ -70,6 +70,9 @@ pub struct Output {
     /// Locked for a whole step of the keeper.
     keeper: Mutex<Option<Keeping>>,
     has_upkeep: Notify,
+    /// Tells its sealer of new settings, and those who wait of a new chunk.
+    pub(crate) configured: Notify,
+    pub(crate) sealed: Notify,
     /// Locked while the store is asked for files.
     files: Mutex<FileCheck>,
     seen: Mutex<Seen>,
@@ -98,6 +101,8 @@ impl Output {
             upkeep,
             keeper,
             has_upkeep,
+            configured: Notify::new(),
+            sealed: Notify::new(),
             files,
             seen,
         }
@@ -113,7 +118,17 @@ impl Output {
         *locked(&self.settings) = settings;
         // The plan before stays, and an output without one reports that.
         let _reported = self.read_plan();
+        self.wake();
+    }
+
+    /// Lets its sealer and its keeper take a turn.
+    pub(crate) fn wake(&self) {
+        self.configured.notify_one();
         self.wake_keeper();
+    }
+
+    fn source(&self) -> Arc<dyn PlanSource> {
+        Arc::clone(&locked(&self.settings).source)
     }
 
     /// Checks a changed plan before it takes the place of one whose tables work. Waits for the store.
@@ -141,12 +156,16 @@ impl Output {
     }
 
     fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
-        let source = self.settings().source;
-        let (read, upkeep) = (source.plan()?, source.upkeep()?);
-        *locked(&self.upkeep) = upkeep;
+        let source = self.source();
+        // The revision comes first, so that a change in between is read the next time.
+        let (revision, read, upkeep) = (source.revision(), source.plan()?, source.upkeep()?);
         let mut plan = locked(&self.plan);
-        plan.take_if(|known| **known != read);
-        Ok(Arc::clone(plan.get_or_insert_with(|| Arc::new(read))))
+        if let Some((newer, _)) = plan.as_ref().filter(|(_, known)| *known > revision) {
+            return Ok(Arc::clone(newer));
+        }
+        *locked(&self.upkeep) = upkeep;
+        let same = plan.take().map(|(known, _)| known).filter(|known| **known == read);
+        Ok(Arc::clone(&plan.insert((same.unwrap_or_else(|| Arc::new(read)), revision)).0))
     }
 
     /// Returns the plan in use.
@@ -157,9 +176,10 @@ impl Output {
         self.known_plan().map_or_else(|| self.read_plan(), Ok)
     }
 
-    /// Returns the plan in use, without an attempt to read it.
+    /// Returns the plan in use, without an attempt to read one that has never been readable.
     pub fn known_plan(&self) -> Option<Arc<Plan>> {
-        locked(&self.plan).clone()
+        let (plan, revision) = locked(&self.plan).clone()?;
+        Some(if revision == self.source().revision() { plan } else { self.read_plan().unwrap_or(plan) })
     }
 
     /// Makes the plan's sealer a consumer of the log, wherever it runs.
@@ -175,7 +195,7 @@ impl Output {
         let tables = if let Some(tables) = &*known {
             Arc::clone(tables)
         } else {
-            let store = self.settings().source.store(&plan)?;
+            let store = self.source().store(&plan)?;
             let live = LiveTables::new(Plan::clone(&plan), &store, &self.scratch, &self.log.clock);
             Arc::clone(known.insert(Arc::new(Tables { plan, store, generation: opened.generation, live })))
         };
@@ -195,18 +215,28 @@ impl Output {
     /// # Errors
     /// Those of [`LiveTables::snapshot`].
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
-        let (tables, log) = self.tables()?;
+        let snapshot = self.for_query(|| self.tables().and_then(|(tables, log)| tables.live.snapshot(&log)));
+        locked(&self.seen).is_queried = true;
+        snapshot
+    }
+
+    /// Does work for a query once the plan is known to be current, and notes its failure.
+    pub(crate) fn for_query<T>(
+        &self,
+        work: impl FnOnce() -> Result<T, sealer::Error>,
+    ) -> Result<T, sealer::Error> {
+        let (tables, _) = self.tables()?;
         self.expect_answer()?;
         // A look notes this too, but it may have to wait for its turn.
         let is_first = tables.live.needs_store() && locked(&self.seen).asked_since.is_none();
         if is_first {
             locked(&self.seen).asked_since = Some(self.now());
         }
-        let snapshot = tables.live.snapshot(&log);
+        let done = self.source().expect_current().and_then(|()| work());
         let mut seen = locked(&self.seen);
-        (seen.load_failure, seen.is_queried) = (snapshot.as_ref().err().cloned(), true);
+        seen.load_failure = done.as_ref().err().cloned();
         seen.asked_since.take_if(|_| is_first);
-        snapshot
+        done
     }
 
     /// Waits for work that takes a snapshot, but not for a store that is silent.
@@ -277,7 +307,13 @@ impl Output {
     }
 
     fn try_look(&self) -> Result<(), sealer::Error> {
-        self.tables().and_then(|(tables, log)| self.look_at(&tables, &log))
+        let is_first = self.needs_store();
+        if is_first {
+            locked(&self.seen).asked_since.get_or_insert(self.now());
+        }
+        let current = self.source().expect_current();
+        locked(&self.seen).asked_since.take_if(|_| is_first);
+        current.and_then(|()| self.tables()).and_then(|(tables, log)| self.look_at(&tables, &log))
     }
 
     fn look_at(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
@@ -330,6 +366,7 @@ impl Output {
 
     /// Reads what is new in the store.
     pub(crate) fn refresh(&self) -> Result<(), sealer::Error> {
+        self.source().expect_current()?;
         self.tables().and_then(|(tables, log)| tables.live.refresh(&log))
     }
 

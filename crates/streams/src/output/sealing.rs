@@ -72,6 +72,7 @@ impl Output {
             return Ok(None);
         }
         let Running { sealer, unplaced, .. } = &mut *running;
+        self.source().expect_current()?;
         let (tables, log) = self.tables()?;
         let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
         sealer.take_if(|old| {
@@ -95,7 +96,7 @@ impl Output {
                     .for_each(|(_, all)| *all = rewritten.saturating_add(bytes));
             }
             started.has_stepped = false;
-            self.settings().source.expect_may_seal()?;
+            self.source().expect_may_seal()?;
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
         }
@@ -148,17 +149,27 @@ impl Output {
         if source.is_store_trusted() {
             sealer = sealer.trusting_store();
         }
+        if let Some(guard) = source.pin_guard() {
+            sealer = sealer.guarding_pins(guard);
+        }
         source.report(Event::Began(&tables.plan));
         Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
     }
 
-    /// Seals, deals with a failure, and returns when to do it again.
-    pub(crate) fn take_turn(&self) -> Turn {
+    /// Notes that the sealer has work, so that a store that hangs before its step is reported too.
+    pub(crate) fn note_work(&self) {
+        locked(&self.seen).work.get_or_insert((self.now(), 0));
+    }
+
+    /// Seals if `prepare` succeeds, deals with a failure, and returns when to do it again.
+    pub(crate) fn take_turn(&self, prepare: impl FnOnce() -> Result<(), Error>) -> Turn {
         // Somebody may have mended the plan, as the message of the failure advised.
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }
-        let error = match unless_crashed(|| self.seal()) {
+        let prepared = unless_crashed(prepare);
+        let may_pass = prepared.as_ref().is_err_and(Error::is_transient);
+        let error = match prepared.and_then(|()| unless_crashed(|| self.seal())) {
             Ok(step) => {
                 locked(&self.sealer).last_pause = None;
                 return if matches!(step, Some(Step::Sealed(_) | Step::Overtaken)) {
@@ -170,7 +181,7 @@ impl Output {
             Err(error) => error,
         };
         let (source, mut running) = (self.settings().source, locked(&self.sealer));
-        if running.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
+        if may_pass || running.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
             let before = locked(&self.seen).retrying.replace(error.clone());
             if before.is_none_or(|before| before.to_string() != error.to_string()) {
                 source.report(Event::Retrying(&error));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sealer::{Manifest, Misfits, Plan, Store, Untaken, Upkeep};
+use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken, Upkeep};
 
 /// The source of a plan, which also hears of its sealing. The methods may block the thread.
 pub trait PlanSource: fmt::Debug + Send + Sync {
@@ -13,6 +13,24 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// # Errors
     /// [`sealer::Error::Plan`].
     fn plan(&self) -> Result<Plan, sealer::Error>;
+
+    /// Returns a number that changes when the plan or the upkeep does, so that they are read again. It waits for nothing.
+    fn revision(&self) -> u64 {
+        0
+    }
+
+    /// Is asked before the store is read. The plan may have changed afterwards.
+    ///
+    /// # Errors
+    /// Says why nobody knows whether the plan is right.
+    fn expect_current(&self) -> Result<(), sealer::Error> {
+        Ok(())
+    }
+
+    /// Returns who may stop a pin.
+    fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
+        None
+    }
 
     /// Returns how the store of the plan is looked after, if it is.
     ///

@@ -33,9 +33,14 @@ impl Output {
         &self,
         work: impl FnOnce(&mut Keeper) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
-        let (settings, upkeep) = (self.settings(), locked(&self.upkeep).clone());
-        let mut keeping = locked(&self.keeper);
-        let Some(upkeep) = upkeep.filter(|_| settings.sealing != Sealing::Elsewhere) else {
+        let (settings, mut keeping) = (self.settings(), locked(&self.keeper));
+        let is_here = settings.sealing != Sealing::Elsewhere && locked(&self.upkeep).is_some();
+        if is_here {
+            // The source may learn of other bounds by this, and the plan brings them here.
+            settings.source.expect_may_seal()?;
+            self.plan()?;
+        }
+        let Some(upkeep) = locked(&self.upkeep).clone().filter(|_| is_here) else {
             (*keeping, locked(&self.seen).expires_late_by) = (None, None);
             return Ok(None);
         };
@@ -46,7 +51,6 @@ impl Output {
             Keeping { keeper: keeper.with_scratch(&self.scratch), tables }
         });
         keeper.configure(&upkeep);
-        settings.source.expect_may_seal()?;
         let done = work(keeper);
         locked(&self.seen).expires_late_by = keeper.expires_late_by();
         // Snapshots must not name a replaced chunk when its grace is over.

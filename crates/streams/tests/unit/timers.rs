@@ -1,7 +1,7 @@
 //! Tests when the conditions of a stream come and go, on a clock that is moved by hand. The test takes the steps
 //! that the daemon's tasks would take, and each timer is tried just before and at its end.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use chunk_store::{Created, Place};
@@ -10,7 +10,8 @@ use rtrans::{Options, Threads, TypeNo};
 use sealer::{Plan, Store};
 
 use super::*;
-use crate::output::{Event, PlanSource, Sealing, Turn};
+use crate::condition::Concern;
+use crate::output::{Event, Turn};
 
 const MOMENT: Duration = Duration::from_millis(1);
 
@@ -124,7 +125,7 @@ impl World {
     /// Lets time pass, takes one step of each task, and returns the conditions.
     fn after(&self, time: Duration) -> Vec<Concern> {
         self.time.advance(time);
-        self.output().take_turn();
+        self.output().take_turn(|| Ok(()));
         self.output().take_look();
         self.stream.take_look();
         self.stream.health().iter().map(|condition| condition.concern).collect()
@@ -163,7 +164,7 @@ fn a_sealer_that_has_failed_for_good_pauses_twice_as_long_each_time_up_to_a_minu
     *locked(&world.bucket.refusal) = Some(false);
     world.append(10, FITTING);
     for seconds in [5, 10, 20, 40, 60, 60] {
-        assert_eq!(world.output().take_turn(), Turn::After(Duration::from_secs(seconds)));
+        assert_eq!(world.output().take_turn(|| Ok(())), Turn::After(Duration::from_secs(seconds)));
     }
     assert_eq!(world.after(Duration::ZERO), [Concern::SealerFailing]);
     *locked(&world.bucket.refusal) = None;
@@ -227,7 +228,7 @@ fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_te
 #[test]
 fn a_consumer_that_keeps_records_beyond_their_age_is_stuck_after_ten_seconds_and_is_named() {
     let world = World::new(Sealing::Here);
-    world.stream.change_and_wait(Change::Keep(vec![Keep::parse("1s").unwrap()])).unwrap();
+    world.stream.keep_for_now(vec![Keep::parse("1s").unwrap()]).unwrap();
     register(&world.stream.reader().unwrap(), "mailer", Role::Follower).unwrap();
     world.append(10, FITTING);
     world.expect_change(&[], Duration::from_secs(10), &[Concern::ConsumerStuck]);

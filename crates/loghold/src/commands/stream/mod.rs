@@ -11,6 +11,7 @@ mod pin;
 mod record_numbers;
 mod report;
 mod rm;
+mod set;
 mod show;
 pub(crate) mod sql;
 pub(crate) mod tail;
@@ -22,8 +23,12 @@ use crate::process::exit::{Exit, Outcome};
 pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit> {
     match command {
         StreamCommand::Show { stream, server } => show::run(&stream.name, server, settings),
-        StreamCommand::Pin { stream, column, kind, server } => {
+        StreamCommand::Pin { stream, column: Some(column), kind: Some(kind), server, .. } => {
             pin::run(&stream.name, column, kind, server, settings)
+        }
+        StreamCommand::Pin { stream, server, .. } => pin::cancel(&stream.name, server, settings),
+        StreamCommand::Set { stream, settings: wanted, yes, server } => {
+            set::run(&stream.name, wanted, *yes, server, settings)
         }
         StreamCommand::Erase { stream, yes: true, server } => erase::run(&stream.name, server, settings),
         StreamCommand::Erase { stream, yes: false, server } => {

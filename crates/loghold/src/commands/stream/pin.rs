@@ -1,8 +1,9 @@
-//! `loghold stream pin`: chooses the type of a column, and waits until the table has it.
+//! `loghold stream pin`: chooses the type of a column, and waits until the table has it. It also cancels that.
 
 use std::time::Duration;
 
 use reqwest::Method;
+use serde::Deserialize;
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
@@ -12,6 +13,7 @@ use crate::commands::stream::report::{Stream, Whole};
 use crate::commands::stream::show::print_report;
 use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
+use crate::terminal::output::print_object;
 
 /// How often the command shows that it still waits.
 const SHOW_EVERY: Duration = Duration::from_millis(500);
@@ -42,4 +44,23 @@ pub(super) fn run(
             .say(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
     }
     print_report(&report, server, settings.format)
+}
+
+/// The answer to a cancellation.
+#[derive(Debug, Deserialize)]
+struct Cancelled {
+    cancelled: Vec<String>,
+}
+
+pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let client = Client::new(server, settings)?;
+    let report: Whole<Cancelled> =
+        runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name, "pins"], &[])))?;
+    let paths = &report.known.cancelled;
+    if paths.is_empty() {
+        client.notes.say("no pin was under way; to undo one that is finished, pin the type from before");
+    }
+    print_object(settings.format, &report, || {
+        paths.iter().map(|path| ("cancelled", format!("the pin of {path}"))).collect()
+    })
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
+use crate::reports::settings::SettingReport;
 use crate::reports::table::{ConsumerReport, StreamRow};
 
 /// A report with the fields that a command reads, and with all that the daemon has sent.
@@ -26,6 +27,10 @@ pub(super) struct Stream {
     #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
+    /// An earlier daemon sends neither of these.
+    pub(super) id: Option<String>,
+    #[serde(default)]
+    pub(super) settings: Vec<SettingReport>,
     pub(super) erasing: Option<Erasing>,
 }
 

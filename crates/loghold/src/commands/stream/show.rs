@@ -11,6 +11,7 @@ use crate::commands::stream::list::cells;
 use crate::commands::stream::report::{Column, Stream, Whole};
 use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
+use crate::reports::settings::SettingReport;
 use crate::terminal::output::{plain, print, print_object, print_rows};
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
@@ -30,7 +31,8 @@ pub(super) fn print_report(
         let consumers = stream.consumers.iter().filter(|consumer| consumer.name != SEALER).map(|consumer| {
             ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
         });
-        let expire = (!stream.expire.is_empty()).then(|| ("expire", stream.expire.join(", ")));
+        let expire = (stream.settings.is_empty() && !stream.expire.is_empty())
+            .then(|| ("expire", stream.expire.join(", ")));
         let erasing = stream.erasing.iter().flat_map(|erasing| {
             erasing
                 .sentences()
@@ -42,7 +44,9 @@ pub(super) fn print_report(
             .zip(cells(&stream.row))
             .chain(stream.path.clone().map(|path| ("log", path)))
             .chain([("store", stream.store.clone())])
+            .chain(stream.id.clone().map(|id| ("id", id)))
             .chain(expire)
+            .chain(stream.settings.iter().filter_map(SettingReport::line))
             .chain(erasing.map(|what| ("erasing", what)))
             .chain(consumers)
             .collect()

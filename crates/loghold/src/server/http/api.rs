@@ -7,7 +7,7 @@ use host::Clock;
 use http_server::Server;
 use quantity::milliseconds;
 use serde_json::Value;
-use streams::NamedStreams;
+use streams::Streams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::server::budget::Budget;
@@ -36,7 +36,7 @@ pub(super) struct Api {
     pub(super) events: Arc<Events>,
     pub(super) history: Mutex<History>,
     pub(super) bodies: Budget,
-    pub(super) streams: Places,
+    pub(super) event_streams: Places,
     pub(super) readers: Places,
     /// Followers have places of their own. They stay for long, and must not keep out other readers.
     pub(super) followers: Places,
@@ -58,17 +58,15 @@ impl Api {
             events: Events::new(unix_ms()),
             history: Mutex::default(),
             bodies: daemon.budget.clone(),
-            streams: places(STREAMS_MAX),
+            event_streams: places(STREAMS_MAX),
             readers: places(READERS_MAX),
             followers: places(READERS_MAX),
             peekers: places(PEEKERS_MAX),
         }
     }
 
-    pub(super) fn named(&self) -> Result<&NamedStreams, Problem> {
-        let none =
-            || Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them");
-        self.daemon.named.as_ref().ok_or_else(none)
+    pub(super) fn streams(&self) -> &Streams {
+        &self.daemon.streams
     }
 }
 

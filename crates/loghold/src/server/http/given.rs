@@ -21,8 +21,12 @@ impl Given {
             percent_decode_str(query).decode_utf8().map_err(|_| not_utf8())?;
         }
         // This is what `force=$FORCE` becomes if the variable is not set, and records would be lost by it.
-        if query.as_bytes().split(|byte| *byte == b'&').any(|pair| pair == b"force=") {
-            return Err(Problem::invalid("force has an empty value: it is true or false"));
+        if let Some(name) = query
+            .split('&')
+            .filter_map(|pair| pair.strip_suffix('='))
+            .find(|name| ["force", "yes"].contains(name))
+        {
+            return Err(Problem::invalid(format!("{name} has an empty value: it is true or false")));
         }
         let mut given: Vec<(String, Value)> = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {

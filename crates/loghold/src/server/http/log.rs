@@ -10,7 +10,8 @@ use rtrans::TransId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{
-    Append, Change, Changed, Form, Home, Keep, LogState, Read, RecordRef, Start, Stream, Trim, Truncate,
+    Append, Commit, Committed, Form, Join, Keep, KeepForNow, Leave, LogState, Read, RecordRef, Start, Stream,
+    To, Trim, Truncate,
 };
 use tokio::sync::mpsc;
 
@@ -128,12 +129,8 @@ pub(super) struct Keeping {
 
 impl LogReport {
     pub(super) fn of(stream: &Stream, LogState { first, next, consumers, keep }: LogState) -> LogReport {
-        let dir = match stream.home() {
-            Home::Dir(dir) | Home::Own { dir, .. } => dir.as_path(),
-            Home::Simulated(disk) => disk.root(),
-        };
         LogReport {
-            path: PathReport::new(dir),
+            path: PathReport::new(stream.home().path()),
             first: first.map(TransId::get),
             last: first.and(next.previous()).map(TransId::get),
             next: next.get(),
@@ -145,7 +142,7 @@ impl LogReport {
 
 fn stream_of(call: &Call) -> Result<Stream, Problem> {
     match &call.stream {
-        Some(name) => Ok(call.api.named()?.get(name)?.stream().clone()),
+        Some(name) => Ok(call.api.streams().get(name)?),
         None => call.now.logs.offered.clone().ok_or_else(Problem::no_log),
     }
 }
@@ -179,10 +176,13 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let (stream, daemon) = (stream_of(&call)?, &call.api.daemon);
     let place = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
     // A new consumer keeps the log from being trimmed, which a request that only looks must not do.
-    if let Some(name) = read.consumer.as_ref().filter(|_| call.method == Method::GET)
-        && stream.change(Change::Join(name.clone(), start)).await? == Changed::Joined
-    {
-        say_joined(&call, &stream, name);
+    if let Some(name) = read.consumer.clone().filter(|_| call.method == Method::GET) {
+        // One that exists changes nothing, so it can also read at a daemon that was overtaken.
+        let (own, own_name) = (stream.clone(), name.clone());
+        let is_known = blocking(move || Ok(own.reader()?.consumer_status(&own_name)?.is_some())).await?;
+        if !is_known && daemon.streams.change(To::Stream(&stream), Join(name.clone(), start)).await? {
+            say_joined(&call.api, &stream, &name);
+        }
     }
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
     let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
@@ -195,10 +195,10 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     Ok(of_kind(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
 }
 
-fn say_joined(call: &Call, stream: &Stream, consumer: &str) {
+fn say_joined(api: &Api, stream: &Stream, consumer: &str) {
     let said =
         format!("{} has the new consumer {consumer}, and keeps its records for it", stream.home().called());
-    call.api.daemon.notes().say(&said);
+    api.daemon.notes().say(&said);
 }
 
 pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
@@ -207,10 +207,7 @@ pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<A
         (form_of(&headers)?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned), stream?);
     let (body, mut share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
     let append = appending.of(&api, (form, body, &mut share), key).await?;
-    match stream.change(Change::Append(append)).await? {
-        Changed::Appended(appended) => Ok(Created(appended.into())),
-        _ => Err(streams::Error::Interrupted.into()),
-    }
+    Ok(Created(api.streams().change(To::Stream(&stream), append).await?.into()))
 }
 
 /// Returns the size of the largest body. Clients at the network address may send less, because it is kept in memory.
@@ -235,6 +232,7 @@ impl Appending {
             behind: self.behind.map(|behind| behind.0),
             form,
             key,
+            sequence: None,
             body,
         };
         api.bodies.grow(share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
@@ -247,23 +245,22 @@ pub(super) async fn commit(
     Committing { name, position }: Committing,
 ) -> Result<Json<LogReport>, Problem> {
     let stream = stream_of(&call)?;
-    let may_administer = call.expect(Scope::Administer);
-    // All in one thread, because each change of threads adds to the time of a commit.
-    blocking(move || {
-        // A trim would remove what a sealer or a relay skips.
-        may_administer
-            .or_else(|refusal| if stream.is_own_consumer(&name) { Err(refusal) } else { Ok(()) })?;
-        if stream.change_and_wait(Change::Commit(name.clone(), position.0))? == Changed::Joined {
-            say_joined(&call, &stream, &name);
-        }
-        Ok(Json(LogReport::of(&stream, stream.state_of(&name)?)))
-    })
-    .await
+    let scope = call.expect(Scope::Administer);
+    let commit = Commit { consumer: name.clone(), position: position.0, may_administer: scope.is_ok() };
+    let Committed { is_new, state } =
+        match (call.api.streams().change(To::Stream(&stream), commit).await, scope) {
+            (Err(streams::Error::OwnConsumer(_)), Err(refusal)) => return Err(refusal),
+            (committed, _) => committed?,
+        };
+    if is_new {
+        say_joined(&call.api, &stream, &name);
+    }
+    Ok(Json(LogReport::of(&stream, state)))
 }
 
 pub(super) async fn leave(call: Call, Leaving { name }: Leaving) -> Result<Json<LogReport>, Problem> {
     let stream = stream_of(&call)?;
-    stream.change(Change::Leave(name)).await?;
+    call.api.streams().change(To::Stream(&stream), Leave(name)).await?;
     blocking(move || report(&stream)).await
 }
 
@@ -273,7 +270,7 @@ pub(super) async fn keep(call: Call, Keeping { keep }: Keeping) -> Result<Json<L
         return Err(Problem::contradiction("keep=all", &format!("keep={bound}")));
     }
     let stream = stream_of(&call)?;
-    stream.change(Change::Keep(keep)).await?;
+    call.api.streams().change(To::Stream(&stream), KeepForNow(keep)).await?;
     blocking(move || report(&stream)).await
 }
 
@@ -295,7 +292,7 @@ pub(super) async fn trim(call: Call, trimming: Trimming) -> Result<Json<Trimmed>
         return Err(Problem::contradiction("seen-by-all", "force"));
     }
     let stream = stream_of(&call)?;
-    trimmed(stream.change(Change::Trim(trim)).await)
+    trimmed(call.api.streams().change(To::Stream(&stream), trim).await)
 }
 
 pub(super) async fn truncate(
@@ -303,13 +300,13 @@ pub(super) async fn truncate(
     Truncating { last, force }: Truncating,
 ) -> Result<Json<Trimmed>, Problem> {
     let stream = stream_of(&call)?;
-    trimmed(stream.change(Change::Truncate(Truncate { after: last.0, force: is_on(force.as_ref()) })).await)
+    let truncate = Truncate { after: last.0, force: is_on(force.as_ref()) };
+    trimmed(call.api.streams().change(To::Stream(&stream), truncate).await)
 }
 
-fn trimmed(changed: Result<Changed, streams::Error>) -> Result<Json<Trimmed>, Problem> {
+fn trimmed(changed: Result<streams::Trimmed, streams::Error>) -> Result<Json<Trimmed>, Problem> {
     match changed {
-        Ok(Changed::Trimmed(trimmed)) => Ok(Json(trimmed.into())),
-        Ok(_) => Err(streams::Error::Interrupted.into()),
+        Ok(trimmed) => Ok(Json(trimmed.into())),
         // These calls have the codes of their commands.
         Err(error @ streams::Error::Log(_)) => Err(Failure::of_truncate(error).into()),
         Err(error) => Err(error.into()),

@@ -19,7 +19,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use s3_endpoint::Endpoint;
-use streams::{Backlog, NamedStreams, Stream};
+use streams::{Backlog, Stream};
 
 use crate::health::trouble::CODES;
 use crate::reports::table::ConsumerReport;
@@ -54,6 +54,8 @@ pub(super) struct Snapshot {
     pub(super) leases: usize,
     pub(super) cache: Option<Counters>,
     pub(super) log: Option<Box<rtrans::Metrics>>,
+    /// Those of the logs of named streams.
+    pub(super) of_named: Vec<rtrans::Metrics>,
     pub(super) log_free_bytes: Option<u64>,
     pub(super) consumers: Vec<ConsumerReport>,
     /// What engines connect to.
@@ -90,24 +92,25 @@ impl Snapshot {
         let consumers =
             log.and_then(|log| Some(LogReport::of(log, log.state(CONSUMERS_MAX).ok()?).consumers));
         let scratch = daemon.streams.objects().scratch();
-        let mut sealers: Vec<Backlog> =
-            daemon.streams.all().iter().flat_map(|(_, stream)| stream.backlogs()).collect();
-        let named = daemon.named.iter().flat_map(NamedStreams::all);
-        sealers.extend(named.flat_map(|named| named.stream().backlogs()));
+        let mut sealers: Vec<Backlog> = daemon.streams.all().iter().flat_map(Stream::backlogs).collect();
         // Two plans may give their datasets one name, and a metric has one value for each.
         sealers.sort_by(|one, other| (&one.dataset, other.records).cmp(&(&other.dataset, one.records)));
         sealers.dedup_by(|one, other| one.dataset == other.dataset);
         let troubles = daemon.health.troubles(hold);
-        let of_streams = || daemon.named.as_ref()?.free_bytes();
         Snapshot {
-            streams: daemon.named.as_ref().map(|all| StreamMetrics::of(all, &troubles)),
+            streams: daemon.streams.site().map(|_| StreamMetrics::of(&daemon.streams, &troubles)),
+            of_named: daemon.streams.named().iter().filter_map(Stream::metrics).collect(),
             totals: hold.totals(),
             dirs: hold.data_dirs(),
             sources: hold.sources(),
             leases: hold.leases().len(),
             cache: engines.cache().map(|(cache, _)| cache.counters()),
             log: log.and_then(Stream::metrics).map(Box::new),
-            log_free_bytes: log.and_then(|log| log.home().free_bytes()).into_iter().chain(of_streams()).min(),
+            log_free_bytes: log
+                .and_then(|log| log.home().free_bytes())
+                .into_iter()
+                .chain(daemon.streams.free_bytes())
+                .min(),
             consumers: consumers.unwrap_or_default(),
             endpoint: engines.cache().map(|_| Endpoint::clone(&engines.endpoint)),
             http_times: api.server.times(),
@@ -212,6 +215,7 @@ impl Collector for Snapshot {
         self.write_disks(&mut writer)?;
         self.write_fleet(&mut writer)?;
         self.write_served(&mut writer)?;
+        self.write_syncs(&mut writer)?;
         self.write_lags(&mut writer)
     }
 }
@@ -395,11 +399,25 @@ impl Snapshot {
                 ("log_records", "Records that were appended", None, &count(log.records)),
                 ("log", "Bytes of records that were appended", BYTES, &count(log.bytes)),
             ])?;
-            let help = "Duration of a sync to the disk";
-            writer.times("log_sync", help, &log.syncs_by_time, log.sync_micros)?;
-            let help = "Delay from the end of a sync until a waiting thread continues";
-            writer.times("log_wake", help, &log.wakes_by_time, log.wake_micros)?;
         }
         Ok(())
+    }
+
+    /// Writes the times of all logs together, because a thousand histograms would be too many.
+    fn write_syncs(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        if self.log.is_none() && self.streams.is_none() {
+            return Ok(());
+        }
+        let mut all = rtrans::Metrics::default();
+        for log in self.log.as_deref().into_iter().chain(&self.of_named) {
+            (all.sync_micros, all.wake_micros) =
+                (all.sync_micros + log.sync_micros, all.wake_micros + log.wake_micros);
+            let sums = all.syncs_by_time.iter_mut().chain(&mut all.wakes_by_time);
+            sums.zip(log.syncs_by_time.iter().chain(&log.wakes_by_time))
+                .for_each(|(sum, count)| *sum += count);
+        }
+        writer.times("log_sync", "Duration of a sync to the disk", &all.syncs_by_time, all.sync_micros)?;
+        let help = "Delay from the end of a sync until a waiting thread continues";
+        writer.times("log_wake", help, &all.wakes_by_time, all.wake_micros)
     }
 }

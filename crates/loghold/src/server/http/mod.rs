@@ -30,6 +30,7 @@ mod reply;
 mod route;
 mod router;
 mod routes;
+mod settings;
 mod stream_metrics;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;

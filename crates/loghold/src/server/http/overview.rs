@@ -1,6 +1,7 @@
 //! Answers the calls about the daemon as a whole. The fields of the JSON are an interface.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::StreamExt;
@@ -32,12 +33,15 @@ use crate::server::jobs::{JobReport, shown_without_secrets};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Sealing {
-    /// One entry for each sealer that runs inside `serve`.
+    /// One entry for each sealer that runs inside `serve`: those of plans, and then those of named streams.
     sealing: Vec<SealingOf>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct SealingOf {
+    /// The name of its stream. The sealer of a plan has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream: Option<String>,
     state: Option<WhyReport>,
     /// Why the state is not known.
     problem: Option<String>,
@@ -114,6 +118,13 @@ pub(super) struct Following {
     overview: Option<Switch>,
 }
 
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Sealers {
+    /// Leave out the named streams, each of which takes some requests to the store
+    only_plans: Option<Switch>,
+}
+
 pub(super) fn description(call: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
     Ok(Json(call.api.description.clone()))
 }
@@ -130,14 +141,18 @@ pub(super) fn history(call: &Call, _: Nothing) -> Result<Json<History>, Problem>
     Ok(Json(locked(&call.api.history).clone()))
 }
 
-pub(super) fn sealing(call: &Call, _: Nothing) -> Result<Json<Sealing>, Problem> {
+pub(super) fn sealing(call: &Call, Sealers { only_plans }: Sealers) -> Result<Json<Sealing>, Problem> {
     let why = |output: &Output| -> Outcome<WhyReport> {
         let (plan, store, log) = output.parts()?;
         report_on(&plan, &log, &store)
     };
-    let of_all = call.now.logs.sealers.iter().map(|(_, output)| match why(output) {
-        Ok(state) => SealingOf { state: Some(state), problem: None },
-        Err(failure) => SealingOf { state: None, problem: Some(failure.message) },
+    let of_plans = call.now.logs.sealers.iter().map(|(_, output)| (None, Arc::clone(output)));
+    let named = if is_on(only_plans.as_ref()) { Vec::new() } else { call.api.streams().named() };
+    let of_named =
+        named.iter().filter_map(|stream| Some((Some(stream.name().to_owned()), stream.outputs().pop()?)));
+    let of_all = of_plans.chain(of_named).map(|(stream, output)| match why(&output) {
+        Ok(state) => SealingOf { stream, state: Some(state), problem: None },
+        Err(failure) => SealingOf { stream, state: None, problem: Some(failure.message) },
     });
     Ok(Json(Sealing { sealing: of_all.collect() }))
 }
@@ -145,7 +160,7 @@ pub(super) fn sealing(call: &Call, _: Nothing) -> Result<Json<Sealing>, Problem>
 pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>, Problem> {
     let (api, with_overview) = (&call.api, is_on(following.overview.as_ref()));
     let after = parsed(&call.headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
-    let place = api.streams.take()?;
+    let place = api.event_streams.take()?;
     let state = |id: &str| {
         if with_overview {
             written(id, "overview", &overview(api))
@@ -199,7 +214,7 @@ pub(super) fn overview(api: &Api) -> Overview {
         buckets: BucketReport::of(&now.engines.endpoint),
         full_in_ms,
         status,
-        has_streams: api.daemon.named.is_some(),
+        has_streams: api.streams().site().is_some(),
         tables: api.daemon.tables(),
         engines: now.engines_url(),
         fetched_bytes: hold.totals().fetched_bytes,

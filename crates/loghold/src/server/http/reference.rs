@@ -9,13 +9,14 @@ use prometheus_client::encoding::text::encode;
 
 use super::metrics::Snapshot;
 use super::stream_metrics::StreamMetrics;
+use crate::args::serve::STREAM_DEFAULTS;
 use crate::reports::protocol::CODES;
 
 const SETTINGS: &str = "\
 # Settings of `loghold serve`
 
-Each setting is an option, and a key of [the file of settings](../service.md#put-the-settings-into-a-file). The
-directory of the streams is the argument DIR, and the key `dir`. This page is made from the code.
+Each setting is an option, and a key of [the file of settings](../service.md#put-the-settings-into-a-file), except for
+`config` and `take-over`. The directory of the streams is the argument DIR, and the key `dir`. This page is made from the code.
 
 | option or key | variable | default | meaning |
 |---|---|---|---|
@@ -60,7 +61,9 @@ fn settings() -> String {
             arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>();
         let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let of_streams = STREAM_DEFAULTS.iter().find(|(name, _)| Some(*name) == arg.get_long());
         let default = if arg.get_action().takes_values() { default.join(", ") } else { String::new() };
+        let default = of_streams.map_or(default, |(_, value)| (*value).to_owned());
         row(&[code(arg.get_long().unwrap_or_default()), code(&variable), code(&default), help])
     };
     let mut rows: Vec<String> = args.filter(is_setting).map(text).collect();

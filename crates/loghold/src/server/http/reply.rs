@@ -121,6 +121,10 @@ impl Problem {
         Problem::new("no_log", "no log is offered here: `loghold serve --log DIR` offers one")
     }
 
+    pub(super) fn no_streams() -> Problem {
+        Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them")
+    }
+
     /// Returns the same as a 503 if the request may succeed later, because shippers send nothing else again.
     pub(super) fn passing(self) -> Problem {
         let may_pass = self.status >= 500 || matches!(self.code, "locked" | "too_slow" | "not_found");
@@ -178,6 +182,8 @@ impl From<streams::Error> for Problem {
             Error::NameTaken(_) => "name_taken",
             Error::TooManyStreams(_) => "too_many_streams",
             Error::Later(_) => "busy",
+            Error::Unconfirmed(_) => "unconfirmed",
+            Error::TakenBack(_) => "taken_back",
             error => return Failure::from(error).into(),
         };
         let Failure { message, hint, .. } = error.into();

@@ -4,7 +4,7 @@ use hyper::Method;
 
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
 use crate::server::http::route::{Path, Route};
-use crate::server::http::{hold, log, metrics, overview, ready, streams, upkeep};
+use crate::server::http::{hold, log, metrics, overview, ready, settings, streams, upkeep};
 use crate::server::token::Scope::{Administer, Append, Read};
 
 const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
@@ -12,6 +12,8 @@ const APPEND: &str = "Append the body as one record. With `application/x-ndjson`
 const SEND: &str = "Append records: an object, an array or lines of JSON, which may be packed with gzip or zstd. The first append makes the stream and its table. Either all records are appended or none";
 
 const PIN: &str = "Choose the type of a column. The answer comes when all rows have it";
+
+const SET: &str = "Store settings of a stream, given as parameters or as a JSON object. One that would remove rows needs `yes`";
 
 const ERASE: &str = "Erase the records in a JSON array of values of `_record`. The answer comes when the erasure is noted, and says what is waiting";
 
@@ -106,6 +108,7 @@ fn of_streams() -> Vec<Route> {
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers").at_once(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
             .at_once(streams::remove),
+        administer(Method::PATCH, "/v1/streams/{stream}", SET).at_once(settings::set).taking(JSON),
         get("/v1/streams/{stream}/rows", "The newest rows of its table, as text for people")
             .at_once(streams::rows),
         get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),
@@ -113,15 +116,21 @@ fn of_streams() -> Vec<Route> {
             .at_once(streams::append)
             .taking(JSON),
         administer(Method::PUT, "/v1/streams/{stream}/pins", PIN).at_once(streams::pin),
+        administer(
+            Method::DELETE,
+            "/v1/streams/{stream}/pins",
+            "Stop the pins that are not finished, and remove their files",
+        )
+        .at_once(streams::cancel_pins),
         administer(Method::POST, "/v1/streams/{stream}/erasures", ERASE).at_once(upkeep::erase).taking(JSON),
         get("/v1/streams/{stream}/erasures", "Where values of erased records are still waiting")
             .at_once(upkeep::erasures),
-        get("/v1/streams/{stream}/loss", "Examine the store, and name the chunks that it has lost")
+        get("/v1/streams/{stream}/loss", "Examine the log and the store, and name what is damaged or lost")
             .at_once(upkeep::loss),
         administer(
             Method::DELETE,
             "/v1/streams/{stream}/loss",
-            "Give up what the store has lost, so that the rest of the table answers",
+            "Seal lost rows again from the log, and give up the rest, so that the table answers",
         )
         .at_once(upkeep::accept_loss),
         Path(Method::PUT, consumer, Some(Read), "Set the position of a consumer").at_once(log::commit),

@@ -5,7 +5,7 @@ use std::fmt;
 
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
-use streams::{ConsumerState, Figures, NamedStreams};
+use streams::{ConsumerState, Figures, Streams};
 
 use crate::health::trouble::Trouble;
 use crate::server::http::metrics::{BYTES, SECONDS, Writer, count, gauge};
@@ -19,14 +19,10 @@ pub(super) struct StreamMetrics {
 }
 
 impl StreamMetrics {
-    pub(super) fn of(all: &NamedStreams, troubles: &[Trouble]) -> StreamMetrics {
+    pub(super) fn of(all: &Streams, troubles: &[Trouble]) -> StreamMetrics {
         let mut metrics = StreamMetrics::default();
-        for named in all.all() {
-            metrics.streams.push((
-                named.name().to_owned(),
-                named.figures(),
-                named.stream().appends_refused(),
-            ));
+        for stream in all.named() {
+            metrics.streams.push((stream.name().to_owned(), stream.figures(), stream.appends_refused()));
         }
         for trouble in troubles {
             if let Some(stream) = &trouble.stream {

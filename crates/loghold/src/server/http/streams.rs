@@ -1,14 +1,13 @@
 //! The routes of named streams that the one log of `--log` lacks. The others are in [`super::log`].
 
-use std::sync::Arc;
-
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{Erasing, NamedStream, NamedStreams};
+use streams::{CancelPins, Erasing, Remove, Stream, Streams, To};
 
 use crate::process::secrets::without_secrets;
 use crate::reports::protocol::Appended;
+use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
@@ -49,6 +48,8 @@ pub(super) struct StreamReport {
     row: StreamRow,
     #[serde(flatten)]
     log: LogReport,
+    /// No other stream has had it, whatever its name. Null until the store has answered a first time after an upgrade.
+    id: Option<String>,
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
@@ -56,6 +57,7 @@ pub(super) struct StreamReport {
     notes: Vec<String>,
     /// The bounds beyond which its rows expire.
     expire: Vec<String>,
+    settings: Vec<SettingReport>,
     /// Null unless an erasure is waiting.
     erasing: Option<ErasingReport>,
 }
@@ -87,6 +89,12 @@ pub(super) struct ColumnReport {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Removed {
     removed: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Cancelled {
+    /// The paths of the pins that were taken back.
+    cancelled: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -138,7 +146,7 @@ impl From<ShapedColumn> for ColumnReport {
 }
 
 pub(super) fn list(call: &Call, showing: Showing) -> Result<Json<StreamsReport>, Problem> {
-    let mut report = call.api.daemon.report_on(call.api.named()?);
+    let mut report = call.api.daemon.report_on_streams().ok_or_else(Problem::no_streams)?;
     report.streams.iter_mut().for_each(|row| showing.apply(row));
     Ok(Json(report))
 }
@@ -147,7 +155,7 @@ pub(super) async fn show(
     Call { api, stream, .. }: Call,
     showing: Showing,
 ) -> Result<Json<StreamReport>, Problem> {
-    report(api.named()?, api.named()?.get(&stream.unwrap_or_default())?, showing).await
+    report(api.streams(), &stream.unwrap_or_default(), showing).await
 }
 
 pub(super) async fn rows(
@@ -161,40 +169,38 @@ pub(super) async fn rows(
     // Each of these has a thread and a row group in memory.
     let _place = api.peekers.take()?;
     let NewestRows { columns, rows, .. } =
-        api.named()?.get(&stream.unwrap_or_default())?.newest_rows(count).await?;
+        api.streams().get(&stream.unwrap_or_default())?.newest_rows(count).await?;
     Ok(Json(RowsReport { columns, rows }))
 }
 
-async fn report(
-    all: &NamedStreams,
-    named: Arc<NamedStream>,
-    showing: Showing,
-) -> Result<Json<StreamReport>, Problem> {
-    let (namespace, table) = (all.site().namespace.clone(), named.snapshot().await);
-    let erasing =
-        Some(all.erasing(named.name()).await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
-    let Json(mut report) = blocking(move || describe(&named, &namespace, &table, erasing)).await?;
+async fn report(all: &Streams, name: &str, showing: Showing) -> Result<Json<StreamReport>, Problem> {
+    let (stream, namespace) = (all.get(name)?, all.site().ok_or_else(Problem::no_streams)?.namespace.clone());
+    let table = stream.snapshot().await;
+    let erasing = Some(stream.erasing().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
+    let Json(mut report) = blocking(move || describe(&stream, &namespace, &table, erasing)).await?;
     showing.apply(&mut report.row);
     Ok(Json(report))
 }
 
 /// The log can be shown whatever the store does.
 fn describe(
-    named: &NamedStream,
+    stream: &Stream,
     namespace: &str,
     table: &Result<Dataset, streams::Error>,
     erasing: Option<Erasing>,
 ) -> Result<Json<StreamReport>, Problem> {
-    let stream = named.stream();
+    let about = stream.about()?;
     let shape = table.as_ref().ok().and_then(|table| table.shape());
     let failure = table.as_ref().err().map(|error| format!("the table cannot be read: {error}"));
     Ok(Json(StreamReport {
-        row: StreamRow::of(named, namespace),
+        row: StreamRow::of(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
-        store: without_secrets(named.store_url()),
+        id: about.id,
+        store: without_secrets(&about.store),
         columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
         notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
-        expire: named.upkeep().expire.iter().map(ToString::to_string).collect(),
+        expire: about.settings.upkeep.expire.iter().map(ToString::to_string).collect(),
+        settings: SettingReport::all_of(&about.settings),
         erasing: erasing.map(ErasingReport::from),
     }))
 }
@@ -202,10 +208,11 @@ fn describe(
 pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
     let Call { api, headers, body, client, stream, .. } = call;
     let appended = async {
-        let (all, key) = (api.named()?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
+        let (all, key) = (api.streams(), single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
+        all.site().ok_or_else(Problem::no_streams)?;
         let (form, body, mut share) = intake::records(&api, &headers, body, bytes_max(client)).await?;
         let append = appending.of(&api, (form, body, &mut share), key).await?;
-        Ok(Created(all.append(&stream.unwrap_or_default(), append).await?.into()))
+        Ok(Created(all.change(To::Name(&stream.unwrap_or_default()), append).await?.into()))
     };
     appended.await.map_err(Problem::passing)
 }
@@ -214,13 +221,18 @@ pub(super) async fn pin(
     call: Call,
     Pinning { column, kind }: Pinning,
 ) -> Result<Json<StreamReport>, Problem> {
-    let (all, pin) = (call.api.named()?.clone(), Pin::new(&column, &kind).map_err(Problem::invalid)?);
-    let named = all.pin(name_in(&call), pin).await?;
-    report(&all, named, Showing { last_hour: None }).await
+    let (all, name) = (call.api.streams(), name_in(&call));
+    all.change(To::Name(name), Pin::new(&column, &kind).map_err(Problem::invalid)?).await?;
+    report(all, name, Showing { last_hour: None }).await
+}
+
+pub(super) async fn cancel_pins(call: Call, _: Nothing) -> Result<Json<Cancelled>, Problem> {
+    let pins = call.api.streams().change(To::Name(name_in(&call)), CancelPins).await?;
+    Ok(Json(Cancelled { cancelled: pins.iter().map(Pin::path).collect() }))
 }
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
-    call.api.named()?.remove(name_in(&call)).await?;
+    call.api.streams().change(To::Name(name_in(&call)), Remove).await?;
     Ok(Json(Removed { removed: name_in(&call).to_owned() }))
 }
 

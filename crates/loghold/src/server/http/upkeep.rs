@@ -3,7 +3,7 @@
 use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::Serialize;
-use streams::{ERASED_MAX, Erasing};
+use streams::{AcceptLoss, ERASED_MAX, Erase, Erasing, To};
 
 use crate::reports::loss::LossReport;
 use crate::server::http::call::Call;
@@ -52,23 +52,24 @@ pub(super) async fn erase(call: Call, _: Nothing) -> Result<Json<ErasingReport>,
     if records.len() > ERASED_MAX {
         return Err(Problem::new("too_large", format!("one erasure takes {ERASED_MAX} records at most")));
     }
-    Ok(Json(api.named()?.erase(&stream.unwrap_or_default(), records).await?.into()))
+    Ok(Json(api.streams().change(To::Name(&stream.unwrap_or_default()), Erase(records)).await?.into()))
 }
 
 pub(super) async fn erasures(
     Call { api, stream, .. }: Call,
     _: Nothing,
 ) -> Result<Json<ErasingReport>, Problem> {
-    Ok(Json(api.named()?.erasing(&stream.unwrap_or_default()).await?.into()))
+    Ok(Json(api.streams().get(&stream.unwrap_or_default())?.erasing().await?.into()))
 }
 
 pub(super) async fn loss(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<LossReport>, Problem> {
-    Ok(Json(LossReport::found(api.named()?.loss(&stream.unwrap_or_default()).await?)))
+    Ok(Json(LossReport::of_stream(api.streams().get(&stream.unwrap_or_default())?.losses().await?)))
 }
 
 pub(super) async fn accept_loss(
     Call { api, stream, .. }: Call,
     _: Nothing,
 ) -> Result<Json<LossReport>, Problem> {
-    Ok(Json(LossReport::accepted(api.named()?.accept_loss(&stream.unwrap_or_default()).await?)))
+    let losses = api.streams().change(To::Name(&stream.unwrap_or_default()), AcceptLoss).await?;
+    Ok(Json(LossReport::of_stream(losses).once_accepted()))
 }

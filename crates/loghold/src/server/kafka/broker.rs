@@ -9,7 +9,7 @@ use std::time::Duration;
 use host::{Clock, locked};
 use kafka_wire::{Code, Node, Outcome, Refusal, Topics};
 use rtrans::Error as Log;
-use streams::{Error, NamedStream, NamedStreams};
+use streams::{Change, Error, Stream, Streams, To};
 use tokio::sync::Semaphore;
 
 use crate::server::daemon::Daemon;
@@ -30,7 +30,7 @@ const THREADS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Broker {
     pub(super) daemon: Arc<Daemon>,
-    pub(super) streams: NamedStreams,
+    pub(super) streams: Streams,
     /// The groups that have members. They are not stored, so after a restart all members join again.
     pub(super) groups: Mutex<HashMap<String, Group>>,
     said: Mutex<HashMap<String, Duration>>,
@@ -49,8 +49,8 @@ pub(super) struct Caller {
 }
 
 impl Broker {
-    pub(super) fn new(daemon: &Arc<Daemon>, streams: NamedStreams) -> Broker {
-        let (groups, said) = Default::default();
+    pub(super) fn new(daemon: &Arc<Daemon>) -> Broker {
+        let (streams, (groups, said)) = (daemon.streams.clone(), Default::default());
         Broker { daemon: Arc::clone(daemon), streams, groups, said, threads: Semaphore::new(THREADS_MAX) }
     }
 
@@ -91,14 +91,20 @@ impl Caller {
     }
 
     /// Returns the stream of a partition.
-    pub(super) fn partition(&self, topic: &str, number: i32) -> Outcome<Arc<NamedStream>> {
-        let named = self.broker.streams.find(topic).map_err(refusal)?;
+    pub(super) fn partition(&self, topic: &str, number: i32) -> Outcome<Stream> {
+        let stream = self.broker.streams.find(topic).map_err(refusal)?;
         if number != 0 {
             let why =
                 format!("it asks for partition {number} of {topic}, and each topic has only partition 0");
             return Err(self.told(Code::UnknownTopicOrPartition.because(why)));
         }
-        Ok(named)
+        Ok(stream)
+    }
+
+    /// Waits for a change that needs a thread.
+    pub(super) async fn change<C: Change>(&self, to: To<'_>, change: C) -> Result<C::Done, Error> {
+        let _turn = self.broker.threads.acquire().await;
+        self.broker.streams.change(to, change).await
     }
 
     /// Does work that may wait for the disk, or that takes long, in a thread.

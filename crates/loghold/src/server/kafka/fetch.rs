@@ -1,11 +1,13 @@
 //! Reads records and offsets for a consumer. A log shows only durable records, so no consumer gets one that a crash could take.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use chunk_store::is_given_up;
 use futures_util::future::select_all;
 use kafka_wire::{BatchWriter, Code, Fetched, Fetching, Outcome, Record, Topics};
-use rtrans::{Reader, RecordRef, TransId};
+use rtrans::{Reader, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
 use tokio::time::{Instant, sleep_until};
 
@@ -38,7 +40,7 @@ pub(super) async fn fetch(
     let wait = Duration::from_millis(fetching.wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
     let (until, fetching) = (Instant::now() + wait, Arc::new(fetching));
     let streams = fetching.topics.iter().filter_map(|(topic, _)| caller.broker.streams.find(topic).ok());
-    let mut changes: Vec<_> = streams.map(|named| named.stream().changes()).collect();
+    let mut changes: Vec<_> = streams.map(|stream| stream.changes()).collect();
     loop {
         changes.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
         let (budget, mut share, own) =
@@ -88,7 +90,7 @@ fn read_all(caller: &Caller, fetching: &Fetching) -> Topics<Outcome<Fetched>> {
 
 fn log_of(caller: &Caller, topic: &str, number: i32) -> Outcome<Reader> {
     caller.expect(Scope::Read, Code::TopicAuthorizationFailed)?;
-    caller.partition(topic, number)?.stream().reader().map_err(refusal)
+    caller.partition(topic, number)?.reader().map_err(refusal)
 }
 
 fn offset_of(id: TransId) -> i64 {
@@ -104,7 +106,7 @@ fn read(log: &Reader, offset: i64, (bytes_max, is_first): (usize, bool)) -> Outc
         .filter(|from| (first..=next).contains(from));
     let from = from.ok_or_else(|| Code::OffsetOutOfRange.because("the log has no such offset"))?;
     let mut writer = BatchWriter::default();
-    'batches: for batch in log.batches(from..next) {
+    'batches: for batch in without_given_up(log, from..next) {
         let batch = match batch {
             Ok(batch) => batch,
             // The next request gets the error.
@@ -119,6 +121,23 @@ fn read(log: &Reader, offset: i64, (bytes_max, is_first): (usize, bool)) -> Outc
         }
     }
     Ok(Fetched { start: offset_of(first), end: offset_of(next), records: writer.finish() })
+}
+
+/// Passes over the damaged records that a person has given up. Clients take the missing offsets as those of a compacted topic.
+fn without_given_up(
+    log: &Reader,
+    ids: Range<TransId>,
+) -> impl Iterator<Item = Result<RecordBatch, rtrans::Error>> {
+    let (end, mut batches) = (ids.end, log.batches(ids));
+    std::iter::from_fn(move || {
+        loop {
+            let (first, batch) = (batches.position()?, batches.next()?);
+            let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
+            if batch.is_ok() || !last.is_some_and(|last| is_given_up(log, first..=last)) {
+                return Some(batch);
+            }
+        }
+    })
 }
 
 /// A record that has come by HTTP has only a value, and the time of its append.
@@ -153,7 +172,7 @@ fn search(log: &Reader, time: i64) -> Result<(i64, i64), rtrans::Error> {
     let appended = UNIX_EPOCH
         + Duration::from_millis(time.min(Envelope::TIMES.end).unsigned_abs()).saturating_sub(AHEAD_MAX);
     let next = log.next_id();
-    for batch in log.batches(log.seek_time(appended)?.unwrap_or(next).min(next)..next) {
+    for batch in without_given_up(log, log.seek_time(appended)?.unwrap_or(next).min(next)..next) {
         let found = batch?
             .records()
             .map(|record| (as_sent(record).time, offset_of(record.id)))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Clock, locked};
 use kafka_wire::{Code, Described, Joined, Joining, Member, Outcome, Refusal, Response, Topics};
-use streams::Error;
+use streams::{CommitGroup, Error, ForgetGroup, GroupPosition, To};
 use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
 
@@ -128,34 +128,46 @@ fn of_storage(caller: &Caller, error: Error) -> Refusal {
     })
 }
 
-/// A committed offset is that of the next record to read, which is the id of the last one that was read. It blocks the thread.
-pub(super) fn commit(caller: &Caller, member: &Member, offsets: &Topics<i64>) -> Topics<Outcome<()>> {
+/// A committed offset is that of the next record to read, which is the id of the last one that was read.
+pub(super) async fn commit(caller: &Caller, member: &Member, offsets: Topics<i64>) -> Topics<Outcome<()>> {
     let allowed = with_group(caller, &member.group, |group, now| group.expect_may_commit(member, now));
-    each(offsets, |topic, number, offset| {
-        allowed.clone()?;
-        let (named, streams) = (caller.partition(topic, number)?, &caller.broker.streams);
-        let group = &member.group;
-        let commit = |position| {
-            if streams.commit_group(group, topic, position)? {
-                let said = format!("the stream {topic} keeps its records for the new group {group:?}");
-                caller.broker.daemon.notes().say(&said);
-            }
-            Ok(())
-        };
-        let done = match *offset {
-            NO_OFFSET => streams.forget_position(group, topic).map(|had_one| {
-                if had_one {
-                    caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
-                }
-            }),
-            EARLIEST => named.stream().reader().and_then(|log| commit(log.first_id().get() - 1)),
-            ..EARLIEST => {
-                return Err(caller.told(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))));
-            }
-            offset => commit(offset.unsigned_abs()),
-        };
-        done.map_err(|error| of_storage(caller, error))
-    })
+    let mut topics = Vec::new();
+    for (topic, parts) in offsets {
+        let mut outcomes = Vec::new();
+        for (number, offset) in parts {
+            let committed = async {
+                allowed.clone().and_then(|()| caller.partition(&topic, number))?;
+                commit_one(caller, &member.group, &topic, offset).await
+            };
+            outcomes.push((number, committed.await));
+        }
+        topics.push((topic, outcomes));
+    }
+    topics
+}
+
+async fn commit_one(caller: &Caller, group: &str, topic: &str, offset: i64) -> Outcome<()> {
+    let position = match offset {
+        NO_OFFSET => GroupPosition::Nowhere,
+        EARLIEST => GroupPosition::First,
+        ..EARLIEST => {
+            return Err(caller.told(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))));
+        }
+        offset => GroupPosition::After(offset.unsigned_abs()),
+    };
+    let committed = caller.change(To::Name(topic), CommitGroup { group: group.to_owned(), position }).await;
+    match (committed.map_err(|error| of_storage(caller, error))?, position) {
+        (true, GroupPosition::Nowhere) => {
+            caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"))
+        }
+        (true, _) => caller
+            .broker
+            .daemon
+            .notes()
+            .say(&format!("the stream {topic} keeps its records for the new group {group:?}")),
+        (false, _) => {}
+    }
+    Ok(())
 }
 
 /// Returns the offsets of a group in these topics, or in all in which it has one. It blocks the thread.
@@ -163,7 +175,7 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
     let (streams, mut all, wants_all) =
         (&caller.broker.streams, expect_welcome(caller, group), topics.is_none());
     let topics = topics.unwrap_or_else(|| {
-        streams.all().iter().map(|named| (named.name().to_owned(), vec![(0, ())])).collect()
+        streams.named().iter().map(|stream| (stream.name().to_owned(), vec![(0, ())])).collect()
     });
     let mut offsets = each(&topics, |topic, number, ()| {
         all.clone()?;
@@ -211,18 +223,27 @@ pub(super) fn describe(caller: &Caller, mut names: Vec<String>) -> Vec<(String, 
     names.into_iter().map(describe).collect()
 }
 
-/// It blocks the thread.
-pub(super) fn delete(caller: &Caller, names: Vec<String>) -> Vec<(String, Outcome<()>)> {
-    let delete = |name: &str| {
-        caller.expect(Scope::Administer, Code::GroupAuthorizationFailed)?;
-        if !with_group(caller, name, |group, _| Ok(group.is_empty()))? {
-            return Err(Code::NonEmptyGroup.because("the group has members"));
-        }
-        if !caller.broker.streams.remove_group(name).map_err(|error| of_storage(caller, error))? {
-            return Err(Code::GroupIdNotFound.because("there is no such group"));
-        }
-        caller.tell_removed(&format!("the group {name:?}"));
-        Ok(())
-    };
-    names.into_iter().map(|name| (name.clone(), delete(&name))).collect()
+pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Vec<(String, Outcome<()>)> {
+    let mut outcomes = Vec::new();
+    for name in names {
+        let removed = delete_one(caller, &name).await;
+        outcomes.push((name, removed));
+    }
+    outcomes
+}
+
+async fn delete_one(caller: &Caller, name: &str) -> Outcome<()> {
+    caller.expect(Scope::Administer, Code::GroupAuthorizationFailed)?;
+    if !with_group(caller, name, |group, _| Ok(group.is_empty()))? {
+        return Err(Code::NonEmptyGroup.because("the group has members"));
+    }
+    if !caller
+        .change(To::All, ForgetGroup(name.to_owned()))
+        .await
+        .map_err(|error| of_storage(caller, error))?
+    {
+        return Err(Code::GroupIdNotFound.because("there is no such group"));
+    }
+    caller.tell_removed(&format!("the group {name:?}"));
+    Ok(())
 }

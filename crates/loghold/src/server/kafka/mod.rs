@@ -32,8 +32,8 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// Answers Kafka's clients until the daemon stops.
 pub(super) async fn serve(daemon: &Arc<Daemon>, listener: Option<TcpListener>) {
-    let Some((listener, streams)) = listener.zip(daemon.named.clone()) else { return };
-    let (broker, mut connections) = (Arc::new(Broker::new(daemon, streams)), JoinSet::new());
+    let Some(listener) = listener.filter(|_| daemon.streams.site().is_some()) else { return };
+    let (broker, mut connections) = (Arc::new(Broker::new(daemon)), JoinSet::new());
     let connections_max = host::spare_handles().saturating_mul(2).clamp(1, CONNECTIONS_MAX);
     loop {
         let accepted = tokio::select! {

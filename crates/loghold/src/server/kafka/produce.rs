@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use kafka_wire::{Batch, Code, Header, Outcome, Producer, Records, Response, Topics};
 use sealer::Envelope;
-use streams::{Append, Appended, Error, Form, Sequence};
+use streams::{Append, Appended, Error, Form, Sequence, To};
 
 use crate::server::budget::Share;
 use crate::server::kafka::broker::{Caller, refusal};
@@ -103,13 +103,14 @@ async fn enqueue(
             framed(&records, size)
         }?;
         budget.grow(share, 2 * body.len() + count * RECORD_OVERHEAD).await.map_err(refusal)?;
-        let append = Append { type_no: Envelope::TYPE.0, form: Form::Frames, ..Append::of(body) };
         let sequence = batch.producer.map(|Producer { id, epoch, sequence }| Sequence {
             producer: id,
             epoch,
             first: sequence,
         });
-        caller.broker.streams.enqueue(topic, append, sequence).await.map_err(refusal)
+        let append =
+            Append { type_no: Envelope::TYPE.0, form: Form::Envelopes, sequence, ..Append::of(body) };
+        caller.broker.streams.begin(To::Name(topic), append).await.map_err(refusal)
     };
     queued
         .await

@@ -146,9 +146,9 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
         Request::LeaveGroup { group, members } => {
             Response::LeaveGroup(groups::leave(caller, &group, members))
         }
-        Request::OffsetCommit { member, offsets } => Response::OffsetCommit(
-            caller.in_thread(move |caller| groups::commit(caller, &member, &offsets)).await,
-        ),
+        Request::OffsetCommit { member, offsets } => {
+            Response::OffsetCommit(groups::commit(caller, &member, offsets).await)
+        }
         Request::OffsetFetch { group, topics } => {
             caller.in_thread(move |caller| groups::committed(caller, &group, topics)).await
         }
@@ -156,9 +156,7 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
         Request::DescribeGroups { groups } => {
             Response::DescribeGroups(caller.in_thread(|caller| groups::describe(caller, groups)).await)
         }
-        Request::DeleteGroups { groups } => {
-            Response::DeleteGroups(caller.in_thread(|caller| groups::delete(caller, groups)).await)
-        }
+        Request::DeleteGroups { groups } => Response::DeleteGroups(groups::delete(caller, groups).await),
         Request::Produce { .. }
         | Request::Fetch(_)
         | Request::SaslHandshake { .. }

@@ -1,7 +1,7 @@
 //! Lists, creates, describes and deletes topics.
 
 use kafka_wire::{Code, Config, NewTopic, Outcome, Resource};
-use streams::{Error, Keep, expect_stream_name};
+use streams::{Error, Keep, Make, Remove, To, expect_stream_name};
 
 use crate::server::kafka::broker::{Caller, refusal};
 use crate::server::kafka::produce::BATCH_BYTES_MAX;
@@ -16,16 +16,16 @@ type Outcomes = Vec<(String, Outcome<()>)>;
 pub(super) async fn metadata(caller: &Caller, names: Option<Vec<String>>, may_create: bool) -> Outcomes {
     let (streams, mut outcomes) = (&caller.broker.streams, Vec::new());
     let Some(names) = names else {
-        return streams.all().iter().map(|named| (named.name().to_owned(), Ok(()))).collect();
+        return streams.named().iter().map(|stream| (stream.name().to_owned(), Ok(()))).collect();
     };
     for name in names {
         let found = match streams.find(&name) {
             Err(Error::NoStream(_)) if may_create && caller.scopes.has(Scope::Append) => {
-                streams.get_or_make(&name).await
+                streams.change(To::Name(&name), Make).await
             }
-            found => found,
+            found => found.map(drop),
         };
-        let outcome = found.map(drop).map_err(refusal).map_err(|refused| match refused.code {
+        let outcome = found.map_err(refusal).map_err(|refused| match refused.code {
             Code::UnknownTopicOrPartition => refused,
             // Clients wait for a topic without a leader, and give up on any other error.
             Code::KafkaStorageError => caller.told(Code::LeaderNotAvailable.because(refused.why)),
@@ -57,7 +57,7 @@ pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: b
             if is_dry_run {
                 Ok(())
             } else {
-                streams.get_or_make(&topic.name).await.map(drop).map_err(refusal).map_err(told)
+                streams.change(To::Name(&topic.name), Make).await.map_err(refusal).map_err(told)
             }
         };
         let made = made.await;
@@ -91,7 +91,7 @@ fn expect_offered(topic: &NewTopic, keep: &[Keep]) -> Outcome<()> {
             "cleanup.policy" => "compacted topics are not offered".to_owned(),
             "retention.ms" | "retention.bytes" => {
                 format!(
-                    "{name} cannot be set for one topic: the daemon's --keep bounds the records, and its --expire the rows"
+                    "{name} cannot be set here: `loghold stream set` bounds the records with keep, and the rows with expire"
                 )
             }
             _ => format!("the setting {name:?} cannot be {value:?}"),
@@ -113,7 +113,12 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
     for name in names {
         let removed = async {
             caller.expect(Scope::Administer, Code::TopicAuthorizationFailed)?;
-            caller.broker.streams.remove(&name).await.map_err(|error| caller.told(refusal(error)))?;
+            caller
+                .broker
+                .streams
+                .change(To::Name(&name), Remove)
+                .await
+                .map_err(|error| caller.told(refusal(error)))?;
             caller.tell_removed(&format!("the stream {name} with its table"));
             Ok(())
         };
@@ -134,7 +139,7 @@ pub(super) fn configs(caller: &Caller, resources: Vec<Resource>) -> Vec<(i8, Str
             ];
             return Ok(of_broker.map(|(name, value)| (name, value.to_owned())).to_vec());
         }
-        Ok(settings(&caller.partition(&resource.name, 0)?.stream().state(0).map_err(refusal)?.keep))
+        Ok(settings(&caller.partition(&resource.name, 0)?.state(0).map_err(refusal)?.keep))
     };
     let describe = |resource: Resource| {
         let is_wanted = |(name, _): &Config| {

@@ -50,7 +50,7 @@ export function showConsumers(section, consumers) {
 
 export async function drawSealing() {
   /** @type {{ sealing: import("./api.js").Sealing[] }} */
-  const { sealing } = await get("v1/sealing");
+  const { sealing } = await get("v1/sealing?only-plans=true");
   const rows = sealing.map(({ state, problem }) => [
     String(state?.state ?? "unknown"),
     shown(state?.sealed_block ?? "none"),

@@ -1,0 +1,69 @@
+//! The reports on the settings of a stream.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use streams::{InForce, Shown, Source};
+
+/// One setting as it counts now.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SettingReport {
+    pub(crate) name: String,
+    value: String,
+    source: SettingSource,
+    /// The value that the stream stores, even if another one counts.
+    stored: Option<String>,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum SettingSource {
+    /// The daemon's option for all streams, or its default.
+    Default,
+    /// The stream stores it.
+    Stream,
+    /// An option of this run that names the stream.
+    Option,
+    /// No rows expire, because the stream's own bound has gone missing.
+    Held,
+}
+
+/// The answer to a change of settings.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SetReport {
+    /// How many of the present rows the new settings remove at the most.
+    pub(crate) rows_removed_max: u64,
+    pub(crate) settings: Vec<SettingReport>,
+}
+
+impl SettingReport {
+    pub(crate) fn all_of(in_force: &InForce) -> Vec<SettingReport> {
+        let report = |Shown { name, value, source, stored }: &Shown| SettingReport {
+            name: (*name).to_owned(),
+            value: value.clone(),
+            source: match source {
+                Source::Default => SettingSource::Default,
+                Source::Stream => SettingSource::Stream,
+                Source::Option => SettingSource::Option,
+                Source::Held => SettingSource::Held,
+            },
+            stored: stored.clone(),
+        };
+        in_force.shown.iter().map(report).collect()
+    }
+
+    /// Returns its name and its value for people.
+    pub(crate) fn line(&self) -> Option<(&'static str, String)> {
+        let name = streams::Setting::NAMES.into_iter().find(|name| *name == self.name)?;
+        let source = match (self.source, &self.stored) {
+            (SettingSource::Default, _) => "as for all streams".to_owned(),
+            (SettingSource::Stream, _) => "its own".to_owned(),
+            (SettingSource::Option, None) => "by an option of this run".to_owned(),
+            (SettingSource::Option, Some(stored)) => {
+                format!("by an option of this run, and {stored} without that")
+            }
+            (SettingSource::Held, _) => "because its own bound has gone missing".to_owned(),
+        };
+        Some((name, format!("{} ({source})", self.value)))
+    }
+}

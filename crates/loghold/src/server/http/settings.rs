@@ -1,0 +1,65 @@
+//! The route that changes the settings of a stream.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use streams::{Consent, Set, Setting, To};
+
+use crate::reports::settings::{SetReport, SettingReport};
+use crate::server::http::call::Call;
+use crate::server::http::parameters::{Switch, is_on};
+use crate::server::http::reply::{Json, Problem};
+
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Wanted {
+    /// When rows expire: an age such as 30d, a size such as 1TiB, both with a comma between them, `never`, or `default`
+    expire: Option<String>,
+    /// Which sealed records the log keeps: an age, a size, both, `unseen`, `all`, or `default`
+    keep: Option<String>,
+    /// How long a record waits at most until it is sealed, or `default`
+    seal_after: Option<String>,
+    /// Also take settings that remove rows
+    yes: Option<Switch>,
+    /// Count the rows that would be removed, and change nothing
+    dry_run: Option<Switch>,
+}
+
+pub(super) async fn set(call: Call, wanted: Wanted) -> Result<Json<SetReport>, Problem> {
+    let Call { api, headers, body, stream, .. } = call;
+    let (body, _share) = api.bodies.read(&headers, body, BODY_BYTES_MAX).await?;
+    let consent = match (is_on(wanted.dry_run.as_ref()), is_on(wanted.yes.as_ref())) {
+        (true, _) => Consent::DryRun,
+        (false, true) => Consent::Given,
+        (false, false) => Consent::Missing,
+    };
+    let in_query = [("expire", wanted.expire), ("keep", wanted.keep), ("seal-after", wanted.seal_after)];
+    let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
+    let settings = in_query.chain(in_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
+    let name = stream.unwrap_or_default();
+    let rows_removed_max = api.streams().change(To::Name(&name), Set(settings, consent)).await?;
+    let settings = SettingReport::all_of(&api.streams().find(&name)?.about()?.settings);
+    Ok(Json(SetReport { rows_removed_max, settings }))
+}
+
+/// Reads a JSON object of texts. As in a merge patch, null takes a setting back.
+fn in_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
+    if body.trim_ascii().is_empty() {
+        return Ok(Vec::new());
+    }
+    let unread = |error| {
+        Problem::invalid(format!(r#"the body is no JSON object such as {{"expire":"30d"}}: {error}"#))
+    };
+    let all: Map<String, Value> = serde_json::from_slice(body).map_err(unread)?;
+    let setting = |(name, value): (&String, &Value)| match value {
+        _ if ["yes", "dry-run", "dry_run"].contains(&name.as_str()) => {
+            Err(format!("{name} belongs in the query of the address"))
+        }
+        Value::String(text) => Setting::parse(name, text),
+        Value::Null => Setting::parse(name, "default"),
+        other => Err(format!("{name} is {other}, and a setting is a text with a unit, such as \"30d\"")),
+    };
+    Ok(all.iter().map(setting).collect())
+}

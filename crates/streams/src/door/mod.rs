@@ -1,0 +1,162 @@
+//! The one door by which a change reaches the streams, whatever protocol has brought it.
+//!
+//! The door makes every check before anything is written, and only it can make the [`Pass`] that a change needs to begin. Every
+//! answer leaves through it too.
+
+mod append;
+pub(crate) mod consumers;
+pub(crate) mod log;
+pub(crate) mod streams;
+pub(crate) mod tables;
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+
+use crate::error::{Answer, Error, blocking};
+use crate::registry::Streams;
+use crate::stream::Stream;
+
+/// Something that a caller wants done to a stream.
+pub trait Change: Send + Sized + 'static {
+    /// What the caller hears when it is done.
+    type Done: Send + 'static;
+
+    /// Returns what the door has to see to.
+    fn needs(&self) -> Needs {
+        Needs::default()
+    }
+
+    /// Makes the checks of this kind of change, and waits for nothing. `None` stands for a stream that would be made.
+    ///
+    /// # Errors
+    /// Says why the change is refused.
+    fn check(&self, _: Option<&Stream>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Begins the change. One that is begun later comes after it, if their order matters.
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send;
+}
+
+/// What a change is for.
+#[derive(Clone, Copy, Debug)]
+pub enum To<'a> {
+    /// The stream with this name.
+    Name(&'a str),
+    /// A stream that the caller has already.
+    Stream(&'a Stream),
+    /// All named streams.
+    All,
+}
+
+/// What the door has to see to for a change.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Needs {
+    /// Its stream is made if there is none.
+    makes_stream: bool,
+    /// The bytes that it adds to a log.
+    room: Option<usize>,
+    /// It writes to the store, so the store is asked who has the namespace. For other changes its last answer counts.
+    asks_store: bool,
+    /// It is also for a stream that a later one has superseded.
+    takes_superseded: bool,
+}
+
+/// The permission for one change.
+#[derive(Debug)]
+pub struct Pass {
+    streams: Streams,
+    stream: Option<Stream>,
+}
+
+impl Streams {
+    /// Makes a change, and returns when it is done.
+    ///
+    /// # Errors
+    /// [`Error::Claimed`] after a take-over; [`Error::Later`] if the disk is nearly full; [`Error::NoStream`],
+    /// [`Error::NameTaken`], [`Error::TooManyStreams`], and those of the change.
+    pub async fn change<C: Change>(&self, to: To<'_>, change: C) -> Result<C::Done, Error> {
+        self.begin(to, change).await?.await
+    }
+
+    /// Like [`Streams::change`], but returns as soon as the change has its place. So the appends of one caller stay in order, and
+    /// share their syncs. The future that it returns has the outcome, and has to be awaited.
+    ///
+    /// # Errors
+    /// Those of [`Streams::change`].
+    pub async fn begin<C: Change>(
+        &self,
+        to: To<'_>,
+        change: C,
+    ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C>, Error> {
+        let stream = self.admit(to, change.needs(), |stream| change.check(stream))?;
+        let stream = match (stream, to) {
+            (None, To::Name(name)) => Some(Box::pin(self.make_for(name, change.needs())).await?),
+            (stream, _) => {
+                self.ask_store(stream.as_ref(), change.needs()).await?;
+                stream
+            }
+        };
+        let (streams, answer) =
+            (self.clone(), change.begin(Pass { streams: self.clone(), stream: stream.clone() }).await?);
+        // Other streams may have taken its place meanwhile, and its log has taken its handles again.
+        Ok(answer.inspect(move |_| stream.iter().for_each(|stream| streams.keep_awake(stream))))
+    }
+
+    /// Makes the checks that wait for nothing. Returns the stream, if there is one yet.
+    fn admit(
+        &self,
+        to: To<'_>,
+        needs: Needs,
+        check: impl Fn(Option<&Stream>) -> Result<(), Error>,
+    ) -> Result<Option<Stream>, Error> {
+        if let To::Stream(log) = to
+            && log.named().is_none()
+        {
+            return check(Some(log)).map(|()| Some(log.clone()));
+        }
+        let site = self.open_site()?;
+        site.tenure.expect_not_lost()?;
+        let stream = match to {
+            To::Name(name) => match self.get(name) {
+                Err(Error::NoStream(_)) if needs.makes_stream => None,
+                found => Some(found?),
+            },
+            To::Stream(stream) => Some(stream.clone()),
+            To::All => None,
+        };
+        if let Some(named) = stream.as_ref().and_then(Stream::named).filter(|_| !needs.takes_superseded) {
+            named.expect_not_superseded()?;
+        }
+        check(stream.as_ref())?;
+        needs.room.map_or(Ok(()), |bytes| site.take_room(bytes)).map(|()| stream)
+    }
+
+    async fn make_for(&self, name: &str, needs: Needs) -> Result<Stream, Error> {
+        self.ask_store(None, needs).await?;
+        self.make(name).await
+    }
+
+    async fn ask_store(&self, stream: Option<&Stream>, needs: Needs) -> Result<(), Error> {
+        if !needs.asks_store || stream.is_some_and(|stream| stream.named().is_none()) {
+            return Ok(());
+        }
+        let site = Arc::clone(self.open_site()?);
+        Box::pin(blocking(move || site.tenure.expect_own())).await
+    }
+}
+
+impl Pass {
+    fn stream(&self) -> Result<&Stream, Error> {
+        self.stream.as_ref().ok_or_else(|| Error::Invalid("this change is for one stream".to_owned()))
+    }
+
+    /// Does the work of a change in a thread, unless its stream is removed.
+    fn in_thread<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Stream) -> Result<T, Error> + Send + 'static,
+    ) -> std::future::Ready<Result<Answer<T>, Error>> {
+        std::future::ready(Ok(blocking(move || self.stream()?.unless_removed(work)).boxed()))
+    }
+}

@@ -1,0 +1,75 @@
+//! The changes of a named stream as a whole.
+
+use std::future::ready;
+
+use futures_util::FutureExt;
+
+use crate::door::{Change, Needs, Pass};
+use crate::error::{Answer, Error};
+use crate::site::settings::Setting;
+use crate::stream::Stream;
+use crate::stream::settings::Consent;
+
+/// Makes a stream, unless there is one of this name.
+#[derive(Clone, Copy, Debug)]
+pub struct Make;
+
+/// Stores all of some settings or none. The answer says how many rows they remove at the most.
+#[derive(Clone, Debug)]
+pub struct Set(pub Vec<Setting>, pub Consent);
+
+/// Removes a stream with its log and its table. If the store fails halfway, the stream is gone, and its files go later.
+#[derive(Clone, Copy, Debug)]
+pub struct Remove;
+
+impl Change for Make {
+    type Done = ();
+
+    fn needs(&self) -> Needs {
+        Needs { makes_stream: true, ..Needs::default() }
+    }
+
+    fn begin(self, _: Pass) -> impl Future<Output = Result<Answer<()>, Error>> + Send {
+        ready(Ok(ready(Ok(())).boxed()))
+    }
+}
+
+impl Change for Set {
+    type Done = u64;
+
+    fn needs(&self) -> Needs {
+        Needs { asks_store: true, ..Needs::default() }
+    }
+
+    fn check(&self, _: Option<&Stream>) -> Result<(), Error> {
+        let count = |name| self.0.iter().filter(|setting| setting.name() == name).count();
+        if let Some(twice) = Setting::NAMES.into_iter().find(|name| count(*name) > 1) {
+            return Err(Error::Invalid(format!(
+                "{twice} is given twice: several bounds are separated by commas"
+            )));
+        }
+        if self.0.is_empty() {
+            return Err(Error::Invalid(format!(
+                "no setting is given: a stream has {}",
+                Setting::NAMES.join(", ")
+            )));
+        }
+        Ok(())
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(move |stream| stream.set(&self.0, self.1))
+    }
+}
+
+impl Change for Remove {
+    type Done = ();
+
+    fn needs(&self) -> Needs {
+        Needs { asks_store: true, takes_superseded: true, ..Needs::default() }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        ready(Ok(async move { pass.streams.remove(pass.stream()?.clone()).await }.boxed()))
+    }
+}

@@ -1,0 +1,66 @@
+//! The changes of the table of a named stream.
+
+use sealer::Pin;
+
+use crate::door::{Change, Needs, Pass};
+use crate::error::{Answer, Error};
+use crate::stream::Stream;
+use crate::stream::erasure::Erasing;
+use crate::stream::loss::Losses;
+
+/// Stops the pins that the table does not have yet, and removes their files. The answer has these pins.
+#[derive(Clone, Copy, Debug)]
+pub struct CancelPins;
+
+/// Begins to erase the records with these numbers. The erasure is durable when the answer comes, even if the store is away.
+#[derive(Clone, Debug)]
+pub struct Erase(pub Vec<u64>);
+
+/// Seals again what the store has lost, and gives up what the log does not have either, so that the table answers.
+#[derive(Clone, Copy, Debug)]
+pub struct AcceptLoss;
+
+/// The answer comes when the table has the type.
+impl Change for Pin {
+    type Done = ();
+
+    fn needs(&self) -> Needs {
+        Needs { makes_stream: true, asks_store: true, ..Needs::default() }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(|stream| stream.pin(self))
+    }
+}
+
+impl Change for CancelPins {
+    type Done = Vec<Pin>;
+
+    fn needs(&self) -> Needs {
+        Needs { asks_store: true, ..Needs::default() }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(Stream::cancel_pins)
+    }
+}
+
+impl Change for Erase {
+    type Done = Erasing;
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(|stream| stream.begin_erasure(self.0).and_then(|()| stream.erasing_now()))
+    }
+}
+
+impl Change for AcceptLoss {
+    type Done = Losses;
+
+    fn needs(&self) -> Needs {
+        Needs { asks_store: true, ..Needs::default() }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(Stream::accept_loss)
+    }
+}

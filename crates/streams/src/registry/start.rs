@@ -1,0 +1,174 @@
+//! The start of a daemon's named streams: claims their namespace, and continues the tables of a lost machine.
+
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::locked;
+
+use crate::error::Error;
+use crate::registry::watching::watch_site;
+use crate::registry::{Streams, Unreadable};
+use crate::site::card::Card;
+use crate::site::dir::{NoCard, StreamsDir};
+use crate::site::rules::Rules;
+use crate::site::settings::doubt_bound;
+use crate::site::{OpenSite, Site};
+use crate::stream::Stream;
+
+/// How long a start waits to hear whether its namespace was taken over. A store that is away must not delay it.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// How many tables a take-over continues at a time.
+const THREADS: usize = 8;
+
+impl Streams {
+    /// Opens the named streams of a directory. The first start and a take-over wait for the store, and later ones do not. It
+    /// can be called once, and not within a task.
+    ///
+    /// # Errors
+    /// [`Error::Claimed`] if another daemon has the directory or the namespace; [`Error::Invalid`] if the directory
+    /// has had another store or namespace; those of the disk and the store.
+    pub fn enter(&self, site: Site, rules: Rules) -> Result<(), Error> {
+        let dir = StreamsDir::open(&site.dir)?;
+        self.enter_dir(site, dir, rules)
+    }
+
+    pub(crate) fn enter_dir(&self, site: Site, dir: StreamsDir, rules: Rules) -> Result<(), Error> {
+        let site = Arc::new(site.open(dir, rules, &self.0.clock)?);
+        self.0
+            .site
+            .set(Arc::clone(&site))
+            .map_err(|_| Error::Invalid("a daemon has one directory of streams".to_owned()))?;
+        self.look_at_room();
+        if site.is_taking_over {
+            site.tenure.expect_own()?;
+            self.adopt_tables(&site)?;
+        } else {
+            self.claim_in_time(&site)?;
+        }
+        locked(&self.0.state).removed = site.dir.removals()?.into_iter().collect();
+        self.0.groups.read(&site.dir);
+        let mut streams = Vec::new();
+        for (table, card) in site.dir.streams()? {
+            match card {
+                Ok(card) => streams.push(self.stream_with(card, &site)),
+                Err(NoCard { why, is_lost }) => {
+                    locked(&self.0.state).unreadable.insert(table, Unreadable { why, lacks_card: is_lost });
+                }
+            }
+        }
+        if site.is_taking_over {
+            self.for_each(&streams, |stream| stream.step(continue_table).unwrap_or(Ok(())))?;
+        }
+        for stream in &streams {
+            self.start(stream);
+        }
+        self.watch(watch_site(Arc::downgrade(&self.0)));
+        Ok(())
+    }
+
+    /// Fails if the store says in time that another daemon has the namespace. Otherwise the claim is written later.
+    fn claim_in_time(&self, site: &Arc<OpenSite>) -> Result<(), Error> {
+        let (own, (sender, answer)) = (Arc::clone(site), sync_channel(1));
+        let claim = move || drop(sender.send(own.tenure.expect_own()));
+        match &self.0.runtime {
+            Some(runtime) => drop(runtime.spawn_blocking(claim)),
+            None => claim(),
+        }
+        drop(answer.recv_timeout(ANSWER_MAX));
+        site.tenure.expect_not_lost()
+    }
+
+    /// Gives the directory a stream for each one that the store has, and takes out those that the store knows to be removed.
+    fn adopt_tables(&self, site: &OpenSite) -> Result<(), Error> {
+        let (own, removed) = (site.dir.streams()?, site.dir.removals()?);
+        let mut tables = site.cards.tables()?;
+        tables.extend(own.keys().cloned());
+        let tables: Vec<String> = tables.into_iter().filter(|table| !removed.contains(table)).collect();
+        self.for_each(&tables, |table| match adopt(site, table, own.get(table)) {
+            Err(Error::Tables(error @ sealer::Error::Damaged { .. })) => {
+                tracing::warn!(table, %error, "the name of its stream cannot be read");
+                Ok(())
+            }
+            // The stream's conditions say more about its log.
+            Err(Error::Log(error)) => {
+                tracing::warn!(table, %error, "the log of its stream cannot be opened");
+                Ok(())
+            }
+            adopted => adopted,
+        })
+    }
+
+    /// Does work that waits for the store, in several threads unless this is a simulation.
+    fn for_each<T: Sync>(
+        &self,
+        all: &[T],
+        work: impl Fn(&T) -> Result<(), Error> + Sync,
+    ) -> Result<(), Error> {
+        let left = Mutex::new(all.iter());
+        let take_turns = || std::iter::from_fn(|| locked(&left).next()).try_for_each(&work);
+        let more = if self.0.runtime.is_some() { THREADS.min(all.len()).saturating_sub(1) } else { 0 };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..more)
+                .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, take_turns).ok())
+                .collect();
+            let own = take_turns();
+            threads
+                .into_iter()
+                .map(|thread| thread.join().unwrap_or(Err(Error::Interrupted)))
+                .fold(own, Result::and)
+        })
+    }
+}
+
+fn adopt(site: &OpenSite, table: &str, own: Option<&Result<Card, NoCard>>) -> Result<(), Error> {
+    let (dir, stored) = (&site.dir, site.cards.read(table)?);
+    if let Some(gone) = stored.card.as_ref().filter(|card| card.is_removed) {
+        // The daemon before may have died during the removal, or a late request may have arrived after it.
+        site.cards.store_in(&gone.folder()).place().remove_folder("")?;
+    }
+    match own {
+        Some(Ok(own)) if own.meet(stored.card.as_ref()).is_some() => return dir.make_log(table, &site.clock),
+        Some(Ok(own)) => {
+            let path = dir.set_aside(table)?;
+            tracing::warn!(
+                stream = own.name,
+                "it was removed after this directory was copied, so its log has moved to {}",
+                path.display()
+            );
+        }
+        Some(Err(NoCard { is_lost: false, .. })) => return Ok(()),
+        Some(Err(_)) | None => {}
+    }
+    card_from_store(site, table)?
+        .map_or(Ok(()), |card| dir.make_log(table, &site.clock).and_then(|()| dir.save_card(table, &card)))
+}
+
+/// Returns the card for a directory that has none, if the store has a stream of this table.
+pub(super) fn card_from_store(site: &OpenSite, table: &str) -> Result<Option<Card>, Error> {
+    let stored = site.cards.read_any(table)?;
+    let mut card = stored.card.filter(|card| !card.is_removed);
+    if let Some(card) = card.as_mut().filter(|_| stored.is_damaged) {
+        doubt_bound(card, site.now_ms());
+    }
+    Ok(card)
+}
+
+/// One damaged table must not keep the others from going on. Its own conditions report it.
+fn continue_table(stream: &Stream) -> Result<(), Error> {
+    match stream.continue_table() {
+        Err(Error::Tables(error))
+            if error.is_transient()
+                && stream.named().is_some_and(|named| named.site.tenure.expect_own().is_err()) =>
+        {
+            Err(error.into())
+        }
+        Err(error @ Error::Claimed(_)) => Err(error),
+        Err(error) => {
+            tracing::warn!(stream = stream.name(), %error, "its log does not continue its table yet");
+            Ok(())
+        }
+        Ok(()) => Ok(()),
+    }
+}

@@ -1,0 +1,185 @@
+//! `back_up`: copies the directory of a daemon, which may run meanwhile.
+//!
+//! Each stream is copied as it was at one moment: first its table, and then its log, which has all records that this state
+//! of the table lacks. The identity of the copy is the commit point.
+
+use std::path::Path;
+
+use chunk_store::{Join, ManifestChain, Origin, Role, Store, open_consumer};
+use rtrans::{Reader, TransId};
+use sealer::copy_table;
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::site::card::Card;
+use crate::site::cards::Cards;
+use crate::site::dir::StreamsDir;
+use crate::site::identity::{Backup, Claimed, Identity, STORE};
+use crate::site::name::SEALER;
+
+/// How often a stream is copied again because its log was trimmed beyond the copy of its table.
+const TRIES_MAX: usize = 16;
+
+/// What a backup has of one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackedUp {
+    /// The name of the stream.
+    pub name: String,
+    /// The number of its last record, or 0.
+    pub last_record: u64,
+    /// The size of its log and its table.
+    pub bytes: u64,
+    /// The damage that its log has, and so the copy too.
+    pub damage: Option<String>,
+}
+
+struct Copying {
+    from: StreamsDir,
+    to: StreamsDir,
+    /// The tables, and where their copies go.
+    tables: Option<[Cards; 2]>,
+}
+
+/// Copies a daemon's directory into an empty or missing one, which `Streams::enter` can open. With the daemon's store, the
+/// copy gets the tables too, in a store of its own. `done` is told of each stream.
+///
+/// # Errors
+/// [`Error::Invalid`] for the wrong directories; those of the disks, the logs and the store. The copy cannot be opened then.
+pub fn back_up(
+    dir: &Path,
+    to: &Path,
+    store: Option<&Store>,
+    done: &mut dyn FnMut(BackedUp),
+) -> Result<(), Error> {
+    let never = || Error::Invalid(format!("no daemon has served {} yet", dir.display()));
+    let claim = Identity::of(dir)?.and_then(|identity| identity.claim).ok_or_else(never)?;
+    if store.is_none() && claim.store.is_none() {
+        return Err(Error::Invalid(format!(
+            "the tables are in {}, so no copy can do without them",
+            dir.display()
+        )));
+    }
+    let from = StreamsDir::open_to_read(dir)?;
+    let to = open_empty(to, from.root())?;
+    to.save_identity(&Identity { backup: Some(Backup::Unfinished), ..Identity::default() })?;
+    let own = Store::on_disk("", to.disk())?.below(STORE);
+    let tables = store
+        .map(|store| [store.clone(), own].map(|store| Cards { store, namespace: claim.namespace.clone() }));
+    let copying = Copying { from, to, tables };
+    for table in copying.from.streams()?.into_keys() {
+        copying.copy(&table)?.into_iter().for_each(&mut *done);
+    }
+    copying.from.groups().map_or(Ok(()), |groups| copying.to.save_groups(&groups))?;
+    let claim = if store.is_some() { Claimed { store: None, number: 0, ..claim } } else { claim };
+    copying.to.save_identity(&Identity {
+        claim: Some(claim),
+        backup: Some(Backup::Finished),
+        ..Identity::default()
+    })
+}
+
+fn open_empty(to: &Path, original: &Path) -> Result<StreamsDir, Error> {
+    let whole = std::path::absolute(to)?;
+    let existing = whole.ancestors().find_map(|above| above.canonicalize().ok());
+    if existing
+        .zip(original.canonicalize().ok())
+        .is_some_and(|(existing, original)| existing.starts_with(original))
+    {
+        return Err(Error::Invalid(format!("{} is within the directory that is to be copied", to.display())));
+    }
+    let disk = host::Disk::open(to)?;
+    // The root of a new file system has this folder.
+    if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
+        return Err(Error::Invalid(format!("{} is not empty, and a backup replaces nothing", to.display())));
+    }
+    StreamsDir::open_on(disk, None)
+}
+
+impl Copying {
+    /// `None` if the stream is removed meanwhile.
+    fn copy(&self, table: &str) -> Result<Option<BackedUp>, Error> {
+        let mut failure =
+            Error::Later(format!("the log of {table} is trimmed faster than its table can be copied"));
+        for _ in 0..TRIES_MAX {
+            let Some(card) = self.card(table)? else { return Ok(None) };
+            let copied = self.try_copy(table, &card);
+            // A pin that the copy of the table has must not be missing on the card, so that is read last.
+            match (self.card(table)?.filter(|now| now.folder() == card.folder()), copied) {
+                (Some(card), Ok(Some(copied))) => {
+                    if let Some([_, own]) = &self.tables {
+                        own.write(&card, &own.read(table)?)?;
+                    }
+                    return self.to.save_card(table, &card).map(|()| Some(copied));
+                }
+                (Some(_), Ok(None)) => {}
+                (Some(_), Err(later @ Error::Later(_))) => failure = later,
+                (Some(_), Err(error)) => return Err(error),
+                (None, _) => {
+                    self.to.clear(table)?;
+                    self.tables
+                        .iter()
+                        .try_for_each(|[_, own]| own.store_in(&card.folder()).place().remove_folder(""))?;
+                }
+            }
+        }
+        Err(failure)
+    }
+
+    fn card(&self, table: &str) -> Result<Option<Card>, Error> {
+        let card = self.from.card(table).map_err(|no| Error::Disk(no.why))?;
+        let Some((card, [cards, _])) = card.as_ref().zip(self.tables.as_ref()) else { return Ok(card) };
+        let superseded = || {
+            Error::Invalid(format!("the stream {} of this directory was removed from its store", card.name))
+        };
+        card.meet(cards.read(table)?.card.as_ref()).map(Some).ok_or_else(superseded)
+    }
+
+    /// `None` if the log was trimmed beyond the table's copy.
+    fn try_copy(&self, table: &str, card: &Card) -> Result<Option<BackedUp>, Error> {
+        let copy = |[from, to]: &[Cards; 2]| {
+            copy_table(&from.store_in(&card.folder()), &to.store_in(&card.folder()))
+        };
+        let chain = self.tables.as_ref().map(copy).transpose()?;
+        self.to.clear(table)?;
+        if self.from.joining::<Value>(table)?.is_some() {
+            return Err(Error::Later(format!("the log of {table} has not joined its table yet")));
+        }
+        self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
+        let home = self.to.home_of(table, table);
+        let copied = self.from.home_of(table, table).reader()?.backup(home.path())?;
+        let log = home.reader()?;
+        let in_table: u64 =
+            chain.iter().flat_map(ManifestChain::live).map(chunk_store::Manifest::bytes).sum();
+        if let Some([_, own]) = &self.tables
+            && !joins(&log, &own.store_in(&card.folder()))?
+        {
+            return Ok(None);
+        }
+        let damage = copied
+            .findings
+            .list
+            .first()
+            .filter(|_| !copied.findings.is_sound())
+            .map(|found| found.at.to_string());
+        let last_record = log.next_id().get() - 1;
+        Ok(Some(BackedUp { name: card.name.clone(), last_record, bytes: copied.bytes + in_table, damage }))
+    }
+}
+
+/// Sets the sealer of a log's copy back to the end of the table's copy. Returns false if the log lacks records in between.
+fn joins(log: &Reader, store: &Store) -> Result<bool, Error> {
+    let mut chain = ManifestChain::of(store);
+    chain.refresh()?;
+    let next = match Origin::default().join(&mut chain, log) {
+        Ok(Join::At(_)) if chain.head().is_none() => TransId::FIRST,
+        Ok(Join::At(next)) => next,
+        // The original needs a take-over too.
+        Ok(Join::Behind) | Err(sealer::Error::Halted(_)) => return Ok(true),
+        Err(error) => return Err(error.into()),
+    };
+    if log.consumer_status(SEALER)?.is_some_and(|sealer| sealer.position >= Some(next)) {
+        open_consumer(log, SEALER, Role::Sealer)?.reset(next.previous())?;
+    }
+    Ok(next >= log.first_id())
+}

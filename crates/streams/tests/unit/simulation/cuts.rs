@@ -1,0 +1,66 @@
+//! Cuts the power at each call of the disk while an old copy of a directory gets the numbers of its table.
+
+use std::ops::RangeInclusive;
+
+use host::sim::{SimDisk, repetitions};
+
+use super::machine::{Machine, World, record};
+use crate::{Append, CommitGroup, Erase, ForgetGroup, GroupPosition, IfClaimed, To};
+
+const NAME: &str = "orders";
+
+fn keyed(uid: u64) -> Append {
+    Append { key: Some(uid.to_string()), ..Append::of(record(uid)) }
+}
+
+fn append(world: &World, machine: &Machine, uids: RangeInclusive<u64>) -> Vec<u64> {
+    uids.map(|uid| world.change(machine, NAME, keyed(uid)).unwrap().first.unwrap().get()).collect()
+}
+
+/// The first machine has 4 to 6 unsealed, and has accepted the erasure of 5. The second one gives these numbers to others.
+fn two_histories() -> (World, SimDisk) {
+    let world = World::new();
+    let first = world.start(&SimDisk::new(1), IfClaimed::Refuse).unwrap();
+    append(&world, &first, 1..=3);
+    world.settle(&first);
+    append(&world, &first, 4..=6);
+    world
+        .change(&first, NAME, CommitGroup { group: "mailer".to_owned(), position: GroupPosition::After(4) })
+        .unwrap();
+    world.change(&first, NAME, Erase(vec![5])).unwrap();
+    first.disk.crash();
+    let second = world.start(&SimDisk::new(2), IfClaimed::TakeOver).unwrap();
+    assert_eq!(append(&world, &second, 11..=14), [4, 5, 6, 7]);
+    world.settle(&second);
+    (world, first.disk)
+}
+
+#[test]
+fn a_directory_that_comes_back_keeps_its_records_keys_positions_and_erasures_wherever_the_power_is_cut() {
+    for call in (1..).step_by(repetitions(13, 1)) {
+        println!("the power is cut at call {call}");
+        let (world, disk) = two_histories();
+        let cut = disk.calls() + call;
+        disk.crash_at(cut);
+        drop(world.start(&disk, IfClaimed::TakeOver));
+        let was_cut = disk.calls() >= cut;
+        disk.crash();
+        let back = world.start(&disk, IfClaimed::TakeOver).unwrap();
+        assert_eq!(back.streams.position_of_group("mailer", NAME).unwrap(), Some(8));
+        assert_eq!(append(&world, &back, 6..=7), [10, 11], "a repeat gets the new number of its record");
+        world.wait(back.streams.change(To::All, ForgetGroup("mailer".to_owned()))).unwrap();
+        world.settle(&back);
+        let rows: Vec<_> = world.rows(&back.streams.find(NAME).unwrap()).into_iter().collect();
+        assert_eq!(
+            rows,
+            [(1, 1), (2, 2), (3, 3), (4, 8), (6, 10), (7, 11), (11, 4), (12, 5), (13, 6), (14, 7)]
+        );
+        assert_eq!(back.streams.health(), []);
+        assert!(
+            disk.files().unwrap().iter().all(|(_, bytes)| !String::from_utf8_lossy(bytes).contains("<5>"))
+        );
+        if !was_cut {
+            return;
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! `Machine`: the named streams of one daemon, whose tasks are run by hand.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use host::sim::{ManualClock, SimDisk};
+use sealer::{Scratch, Store};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::site::dir::StreamsDir;
+use crate::site::rules::tests::rules;
+use crate::{Change, Error, IfClaimed, Rules, Site, Stream, Streams, TableCopies, To};
+
+pub(super) const SEAL_AFTER: Duration = Duration::from_secs(10);
+pub(super) const GRACE: Duration = Duration::from_secs(20);
+
+/// What all machines share.
+pub(super) struct World {
+    pub(super) time: ManualClock,
+    pub(super) bucket: SimDisk,
+    runtime: Runtime,
+}
+
+pub(super) struct Machine {
+    pub(super) disk: SimDisk,
+    pub(super) streams: Streams,
+}
+
+#[derive(Debug)]
+struct NoCopies;
+
+impl TableCopies for NoCopies {
+    fn forget(&self, _: &str, _: Duration) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+impl World {
+    pub(super) fn new() -> World {
+        let time = ManualClock::new(UNIX_EPOCH + Duration::from_hours(500_000));
+        World {
+            time,
+            bucket: SimDisk::new(0),
+            runtime: Builder::new_current_thread().enable_time().build().unwrap(),
+        }
+    }
+
+    pub(super) fn start(&self, disk: &SimDisk, if_claimed: IfClaimed) -> Result<Machine, Error> {
+        // Two logs that begin in the same microsecond could not be told apart.
+        self.time.advance(Duration::from_millis(1));
+        let streams = Streams::by_hand(&Scratch::in_memory(64 << 20), &self.time.clock());
+        let site = Site {
+            dir: disk.disk().root().to_owned(),
+            store: Store::on_disk("file:///no/such/bucket", &self.bucket.disk())?,
+            is_store_in_dir: false,
+            namespace: "shop".to_owned(),
+            if_claimed,
+            machine: "simulated".to_owned(),
+        };
+        let rules = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
+        streams.enter_dir(
+            site,
+            StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())))?,
+            rules.clone(),
+        )?;
+        streams.configure(rules, Arc::new(NoCopies));
+        Ok(Machine { disk: disk.clone(), streams })
+    }
+
+    pub(super) fn wait<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
+    }
+
+    pub(super) fn change<C: Change>(
+        &self,
+        machine: &Machine,
+        name: &str,
+        change: C,
+    ) -> Result<C::Done, Error> {
+        self.time.advance(Duration::from_millis(1));
+        self.wait(machine.streams.change(To::Name(name), change))
+    }
+
+    /// Lets every task take turns, until all records are sealed and all dead files are gone.
+    pub(super) fn settle(&self, machine: &Machine) {
+        for _ in 0..4 {
+            drop(self.wait(machine.streams.look_at_store(false)));
+            for stream in machine.streams.named() {
+                (0..TASKS).for_each(|task| take_turn(&stream, task));
+            }
+            self.time.advance(GRACE);
+        }
+    }
+
+    /// Returns the number of each row by its `uid`, and checks that the log gives the same record that number.
+    pub(super) fn rows(&self, stream: &Stream) -> BTreeMap<u64, u64> {
+        let (table, log, mut rows) =
+            (self.wait(stream.newest_rows(usize::MAX)).unwrap(), stream.reader().unwrap(), BTreeMap::new());
+        for row in &table.rows {
+            let cell = |name| {
+                row[table.columns.iter().position(|own| own == name).unwrap()]
+                    .as_ref()
+                    .unwrap()
+                    .parse::<u64>()
+                    .unwrap()
+            };
+            let (uid, number) = (cell("uid"), cell("_record"));
+            assert_eq!(rows.insert(uid, number), None, "{uid} has two rows");
+            if let Some(id) = rtrans::TransId::new(number).filter(|id| *id >= log.first_id()) {
+                assert_eq!(
+                    log.read(id).unwrap().unwrap().bytes,
+                    record(uid).as_bytes(),
+                    "the log has another record {id}"
+                );
+            }
+        }
+        rows
+    }
+}
+
+pub(super) fn record(uid: u64) -> String {
+    format!(r#"{{"uid":{uid},"zip":{uid},"who":"<{uid}>"}}"#)
+}
+
+pub(super) const TASKS: u64 = 5;
+
+pub(super) fn take_turn(stream: &Stream, task: u64) {
+    let output = stream.outputs().pop().unwrap();
+    stream.step(|stream| match task {
+        0 => _ = stream.take_sealing_turn(&output),
+        1 => _ = stream.take_upkeep_turn(&output),
+        2 => stream.retain(),
+        3 => output.take_look(),
+        _ => stream.take_look(),
+    });
+}

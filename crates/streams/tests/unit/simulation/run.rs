@@ -1,0 +1,278 @@
+//! `Run`: one seed's sequence of changes, steps and faults.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use host::sim::{Fault, Random, SimDisk, Times};
+use sealer::{Pin, SealedTables};
+
+use super::machine::{Machine, TASKS, World, record, take_turn};
+use super::model::{Fate, Life, Row};
+use crate::{
+    Append, CommitGroup, Consent, Erase, Error, ForgetGroup, Form, GroupPosition, IfClaimed, Remove, Set,
+    Setting, To,
+};
+
+const NAMES: [&str; 2] = ["orders", "Web-Logs"];
+const GROUP: &str = "mailer";
+
+pub(super) struct Run {
+    random: Random,
+    world: World,
+    machine: Machine,
+    lives: [Life; 2],
+    /// A copy of a directory, with what was promised when it was made.
+    copy: Option<(SimDisk, [Life; 2])>,
+    /// The ids of the streams that were removed.
+    removed: BTreeSet<String>,
+    uids: u64,
+}
+
+impl Run {
+    pub(super) fn new(seed: u64) -> Run {
+        let world = World::new();
+        let machine = world.start(&SimDisk::new(seed), IfClaimed::Refuse).unwrap();
+        Run {
+            random: Random::new(seed),
+            world,
+            machine,
+            lives: Default::default(),
+            copy: None,
+            removed: BTreeSet::new(),
+            uids: 0,
+        }
+    }
+
+    pub(super) fn take(mut self, operations: u64) {
+        for _ in 0..operations {
+            let which = usize::from(self.random.once_in(3));
+            match self.random.below(40) {
+                0 => self.remove(which),
+                1 | 2 => self.copy_directory(),
+                3..=5 => self.take_over(),
+                6..=9 => self.with_power_cut(which),
+                10..=12 => self.with_failing_bucket(which),
+                13..=16 => self.check(),
+                _ => self.ordinary(which),
+            }
+        }
+        self.finish();
+    }
+
+    fn ordinary(&mut self, which: usize) {
+        match self.random.below(20) {
+            0..=6 => self.append(which),
+            7 | 8 => self.erase(which),
+            9 => self.pin(which),
+            10 => self.set(which),
+            11 => self.commit(which),
+            12 => self.world.time.advance(Duration::from_secs(self.random.below(15))),
+            _ => {
+                let task = self.random.below(TASKS + 3) % TASKS;
+                self.machine.streams.find(NAMES[which]).iter().for_each(|stream| take_turn(stream, task));
+            }
+        }
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+        all.get(usize::try_from(self.random.below(all.len().max(1) as u64)).unwrap()).copied()
+    }
+
+    fn append(&mut self, which: usize) {
+        let uids = self.uids + 1..=self.uids + 1 + self.random.below(3);
+        self.uids = *uids.end();
+        let body = uids.clone().map(record).collect::<Vec<_>>().join("\n");
+        let key = self.random.once_in(2).then(|| self.uids.to_string());
+        let appended = self.world.change(
+            &self.machine,
+            NAMES[which],
+            Append { form: Form::Lines, key, ..Append::of(body) },
+        );
+        let first = appended.ok().map(|appended| appended.first.unwrap().get());
+        println!("{uids:?} to {}: {first:?}", NAMES[which]);
+        for (uid, place) in uids.zip(0..) {
+            let fate = if first.is_some() { Fate::There } else { Fate::InDoubt };
+            self.lives[which].rows.insert(uid, Row { fate, number: first.map(|first| first + place) });
+        }
+    }
+
+    fn erase(&mut self, which: usize) {
+        let known = self.lives[which].rows.iter().rev().filter(|(_, row)| row.fate == Fate::There);
+        let known: Vec<_> = known.filter_map(|(uid, row)| Some((*uid, row.number?))).take(6).collect();
+        let Some((uid, number)) = self.pick(&known) else { return };
+        let erased = self.world.change(&self.machine, NAMES[which], Erase(vec![number]));
+        println!("erase {uid} as {number}: {erased:?}");
+        self.lives[which].rows.get_mut(&uid).unwrap().fate =
+            if erased.is_ok() { Fate::Leaving } else { Fate::InDoubt };
+    }
+
+    fn pin(&mut self, which: usize) {
+        let kind = self.pick(&["text", "long", "double"]).unwrap();
+        let pinned = self.world.change(&self.machine, NAMES[which], Pin::new("zip", kind).unwrap());
+        println!("pin {kind} in {}: {pinned:?}", NAMES[which]);
+        self.lives[which].pin = pinned.ok().map(|()| kind);
+    }
+
+    fn set(&mut self, which: usize) {
+        let keep = self.pick(&["unseen", "30s", "all"]).unwrap();
+        let set = Set(vec![Setting::parse("keep", keep).unwrap()], Consent::Missing);
+        self.lives[which].keep = self.world.change(&self.machine, NAMES[which], set).ok().map(|_| keep);
+    }
+
+    fn commit(&mut self, which: usize) {
+        let Ok(log) = self.machine.streams.find(NAMES[which]).and_then(|stream| stream.reader()) else {
+            return;
+        };
+        let last =
+            (log.next_id().get() - 1).saturating_sub(self.random.below(3)).max(log.first_id().get() - 1);
+        let commit = CommitGroup { group: GROUP.to_owned(), position: GroupPosition::After(last) };
+        self.lives[which].position =
+            self.world.change(&self.machine, NAMES[which], commit).ok().map(|_| last);
+    }
+
+    /// A removal that has no answer is repeated, as a person would do.
+    fn remove(&mut self, which: usize) {
+        println!("remove {}", NAMES[which]);
+        self.check();
+        if self.random.once_in(2) {
+            self.machine.disk.crash_at(self.machine.disk.calls() + 1 + self.random.below(20));
+            drop(self.world.change(&self.machine, NAMES[which], Remove));
+            self.restart();
+        }
+        let removed = self.world.change(&self.machine, NAMES[which], Remove);
+        assert!(matches!(removed, Ok(()) | Err(Error::NoStream(_))), "{removed:?}");
+        self.world.wait(self.machine.streams.look_at_store(false)).unwrap();
+        self.removed.extend(std::mem::take(&mut self.lives[which]).id);
+    }
+
+    fn with_power_cut(&mut self, which: usize) {
+        println!("the power will be cut");
+        self.machine.disk.crash_at(self.machine.disk.calls() + 1 + self.random.below(60));
+        (0..3).for_each(|_| self.ordinary(which));
+        self.restart();
+    }
+
+    fn restart(&mut self) {
+        self.machine.disk.crash();
+        self.machine = self.world.start(&self.machine.disk, IfClaimed::Refuse).unwrap();
+    }
+
+    fn with_failing_bucket(&mut self, which: usize) {
+        println!("the bucket will fail");
+        let (bucket, call) =
+            (self.world.bucket.clone(), self.world.bucket.calls() + 1 + self.random.below(80));
+        bucket.fail_call(call, Fault::Emfile, Times::Once);
+        (0..3).for_each(|_| self.ordinary(which));
+        while bucket.calls() < call {
+            drop(bucket.disk().space());
+        }
+    }
+
+    fn copy_directory(&mut self) {
+        println!("copy the directory");
+        self.check();
+        // Until its card is in the store, nobody could tell that a later stream has replaced this one.
+        self.machine.streams.named().iter().for_each(|stream| stream.own().unwrap().named.publish().unwrap());
+        self.copy = Some((self.machine.disk.fork(), self.lives.clone()));
+    }
+
+    fn take_over(&mut self) {
+        self.check();
+        let copy = self.copy.clone().filter(|_| self.random.once_in(2));
+        println!("take over, with a copy: {}", copy.is_some());
+        let disk = copy.as_ref().map_or_else(|| SimDisk::new(self.random.next()), |(disk, _)| disk.fork());
+        disk.crash();
+        for (which, life) in self.lives.iter_mut().enumerate() {
+            let Ok(stream) = self.machine.streams.find(NAMES[which]) else { continue };
+            let named = &stream.own().unwrap().named;
+            named.publish().unwrap();
+            let sealed = SealedTables::of(&named.table_store()).look().unwrap().last_sealed();
+            life.move_to(sealed, copy.as_ref().map(|(_, lives)| &lives[which]));
+        }
+        if self.random.once_in(2) {
+            disk.crash_at(disk.calls() + 1 + self.random.below(600));
+            drop(self.world.start(&disk, IfClaimed::TakeOver));
+            disk.crash();
+        }
+        let old = std::mem::replace(&mut self.machine, self.world.start(&disk, IfClaimed::TakeOver).unwrap());
+        self.expect_powerless(&old);
+        self.check();
+    }
+
+    /// Its tasks may take turns before it notices the take-over.
+    fn expect_powerless(&self, old: &Machine) {
+        let before = self.world.bucket.files().unwrap();
+        old.streams.named().iter().for_each(|stream| (0..TASKS).for_each(|task| take_turn(stream, task)));
+        assert!(matches!(self.world.wait(old.streams.look_at_store(true)), Err(Error::Claimed(_))));
+        assert!(matches!(self.world.change(old, NAMES[0], Append::of("{}")), Err(Error::Claimed(_))));
+        assert!(before == self.world.bucket.files().unwrap(), "an overtaken daemon has written to the store");
+    }
+
+    fn check(&mut self) {
+        for (name, life) in NAMES.into_iter().zip(&mut self.lives) {
+            let stream = match self.machine.streams.find(name) {
+                Err(Error::NoStream(_)) => {
+                    life.expect(&std::collections::BTreeMap::new());
+                    continue;
+                }
+                found => found.unwrap(),
+            };
+            life.expect(&self.world.rows(&stream));
+            let about = stream.about().unwrap();
+            let id = about.id.unwrap();
+            assert!(
+                *life.id.get_or_insert(id.clone()) == id && !self.removed.contains(&id),
+                "{name} is another stream"
+            );
+            assert!(
+                life.keep.is_none_or(|keep| about.settings.shown[1].value == keep),
+                "{:?}",
+                about.settings
+            );
+            let position = self.machine.streams.position_of_group(GROUP, name).unwrap();
+            assert!(
+                life.position.is_none() || position == life.position,
+                "{position:?} is not {:?}",
+                life.position
+            );
+            let columns = self
+                .world
+                .wait(stream.snapshot())
+                .unwrap()
+                .shape()
+                .map(sealer::Shape::columns)
+                .unwrap_or_default();
+            let kind =
+                columns.into_iter().find(|column| column.path == "zip").map(|column| column.kind.to_string());
+            assert!(
+                life.pin.zip(kind.as_deref()).is_none_or(|(pin, kind)| pin == kind),
+                "{kind:?} is not {:?}",
+                life.pin
+            );
+        }
+    }
+
+    fn finish(mut self) {
+        self.world.settle(&self.machine);
+        self.world.wait(self.machine.streams.change(To::All, ForgetGroup(GROUP.to_owned()))).unwrap();
+        self.lives.iter_mut().for_each(|life| life.position = None);
+        self.world.settle(&self.machine);
+        self.check();
+        assert_eq!(self.machine.streams.health(), []);
+        let files = self.machine.disk.files().unwrap();
+        let in_use = files.iter().filter(|(path, _)| path.starts_with("streams"));
+        let text: String = in_use.map(|(_, bytes)| String::from_utf8_lossy(bytes)).collect();
+        for (uid, row) in self.lives.iter().flat_map(|life| &life.rows) {
+            assert_ne!(row.fate, Fate::Leaving, "{uid} is still in its table");
+            assert!(
+                row.fate != Fate::Erased || !text.contains(&format!("<{uid}>")),
+                "{uid} is still in a log"
+            );
+        }
+        let folders = self.machine.streams.site().unwrap().store.place().folders("shop").unwrap();
+        assert!(
+            folders.len() <= self.machine.streams.named().len(),
+            "a removed stream has left files: {folders:?}"
+        );
+    }
+}
