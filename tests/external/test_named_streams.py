@@ -124,17 +124,18 @@ def test_a_removed_stream_leaves_no_file_and_its_name_begins_anew(idle: Daemon) 
     idle.run(*follow)
     assert column(idle, "default.orders", "n") == [1, 2]
     idle.ask("/v1/streams/orders", method="DELETE")
-    assert all(path.name != "orders" for path in idle.entries()) and catalog(idle).list_tables("default") == [("default", "other")]
+    (left,) = (path for path in idle.entries() if "orders" in path.parts and path.is_file())
+    assert json.loads(left.read_text())["is_removed"] and catalog(idle).list_tables("default") == [("default", "other")]
     idle.post("orders", b'{"n":"text"}')
     assert column(idle, "default.orders", "n") == ["text"]
     sealed(idle)
-    idle.run(*follow)
+    idle.run(*follow[:-1], idle.ask("/v1/streams/orders")["store"])
     assert len(json.loads(idle.run("--data-dir", idle.place / "copy", "chunk", "ls", "--json").stdout)) == 1, "a hold forgets it too"
     # This is what a crash leaves right after the commit point of a removal.
     idle.kill()
     (idle.place / "data/streams/other").rename(idle.place / "data/removed/other")
     idle.serve()
-    until(lambda: all(path.name != "other" for path in idle.entries()), "the removal is finished")
+    until(lambda: all(path.name != "other" or "_streams" in path.parts for path in idle.entries()), "the removal is finished")
 
 
 def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_of_all(idle: Daemon) -> None:

@@ -4,7 +4,6 @@ import json
 import pathlib
 import re
 import socket
-import struct
 import typing
 
 import pytest
@@ -41,9 +40,9 @@ HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 32, 36, 60}
 
 def ask_broker(request: typing.Any) -> typing.Any:
     with socket.create_connection(("127.0.0.1", 9092), 20) as connection, connection.makefile("rb") as answers:
-        message = struct.pack(">hhih", request.API_KEY, request.API_VERSION, 1, 0) + request.encode()
-        connection.sendall(struct.pack(">i", len(message)) + message)
-        return request.RESPONSE_TYPE.decode(answers.read(struct.unpack(">i", answers.read(4))[0])[4:]).to_object()
+        request.with_header()
+        connection.sendall(request.encode(header=True, framed=True))
+        return request.header.get_response_class().decode(answers.read(int.from_bytes(answers.read(4)))[4:]).to_object()
 
 
 def error_codes(answer: object) -> list[int]:
@@ -51,7 +50,7 @@ def error_codes(answer: object) -> list[int]:
 
 
 def offered_keys() -> set[int]:
-    return {entry["api_key"] for entry in ask_broker(ApiVersionsRequest[0]())["api_versions"]}
+    return {entry["api_key"] for entry in ask_broker(ApiVersionsRequest[0]())["api_keys"]}
 
 
 def changing_requests() -> list[typing.Any]:
@@ -86,7 +85,8 @@ def test_every_change_is_refused_and_reading_goes_on(idle: Daemon) -> None:
         until(lambda: troubles(idle) == ["namespace_lost"], "the take-over is noticed")
         before, prefix = files(idle), "/v1/streams/{stream}"
         paths = idle.ask("/openapi.json")["paths"]
-        routes = {f"{method.upper()} {path.removeprefix(prefix)}" for path in paths if path.startswith("/v1/streams") for method in paths[path] if method != "get"}
+        of_streams = [(method, path) for path in paths if path.startswith("/v1/streams") for method in paths[path]]
+        routes = {f"{method.upper()} {path.removeprefix(prefix)}" for method, path in of_streams if method != "get"}
         assert routes == set(CALLS), "each changing route is tried"
         for route, (query, body) in CALLS.items():
             method, path = route.split(" ")

@@ -122,7 +122,7 @@ def test_a_condition_names_its_stream_and_the_next_step_and_silence_is_noticed(i
     expect(page.locator("#troubles code").first).to_have_text("loghold stream accept-loss orders")
     expect(page.locator("#streams tbody tr").first).to_contain_text("orders needs care")
     idle.run("stream", "accept-loss", "orders", "--yes")
-    expect(page.locator("#verdict")).to_have_text("All is well: 2 rows in 2 streams")
+    expect(page.locator("#verdict")).to_have_text("All is well: 3 rows in 2 streams")
 
     assert idle.process
     idle.process.send_signal(signal.SIGSTOP)

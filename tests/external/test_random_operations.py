@@ -194,8 +194,8 @@ class Trial:
         for path in self.daemon.entries("data") | self.daemon.entries("store"):
             with contextlib.suppress(FileNotFoundError, IsADirectoryError):
                 files[str(path)] = path.read_bytes() if path.is_file() else b""
-        is_table = {name: name.endswith(".parquet") and content.endswith(b"PAR1") for name, content in files.items()}
-        return "".join(str(pyarrow.parquet.read_table(pyarrow.BufferReader(content)).to_pylist() if is_table[name] else content) for name, content in files.items())
+        tables = [content for name, content in files.items() if name.endswith(".parquet") and content.endswith(b"PAR1")]
+        return str([*files.values(), *(pyarrow.parquet.read_table(pyarrow.BufferReader(table)).to_pylist() for table in tables)])
 
 
 def spoil_some(dice: random.Random) -> Callable[[str, str], Fault]:

@@ -59,11 +59,91 @@ def test_an_old_copy_of_the_directory_takes_no_decision_back_and_reaches_no_late
 def test_a_stream_of_an_earlier_program_whose_numbers_differ_gets_those_of_its_table(idle: Daemon) -> None:
     shutil.copytree(FIXTURES / "streams-1-continued", idle.place / "data")
     idle.serve("--keep", "all")
-    until(lambda: show(idle, "orders")["next"] == 7, "the log has the numbers of the table")
+    assert show(idle, "orders")["next"] == 7, "no client sees the old numbers"
     assert rows(idle, "orders") == {number: str(number) for number in range(1, 7)} and in_log(idle, "orders") == {4: "4", 5: "5", 6: "6"}
     assert idle.run("tail", "orders", "--consumer", "billing").stdout == '{"n":5}\n{"n":6}\n'
     assert idle.post("orders", b'{"n":6}', Idempotency_Key="sixth")["first"] == 6 and send(idle, "orders", 7)["first"] == 7
     assert troubles(idle) == []
+
+
+def test_a_stream_of_an_earlier_program_gives_out_no_number_and_loses_no_row_before_its_store_has_answered(idle: Daemon) -> None:
+    shutil.copytree(FIXTURES / "streams-1-continued", idle.place / "data")
+    blocker = idle.place / "data/store/_streams"
+    blocker.write_text("no folder")
+    idle.serve("--keep", "all", "--expire", "1s")
+    assert "waits for its store" in send(idle, "orders", 7, status=503)["detail"] and idle.open("/v1/streams/orders/records").status == 503
+    blocker.unlink()
+    until(lambda: troubles(idle) == ["expiry_held"] and idle.open("/v1/streams/orders/records").status == 200, "the store has answered")
+    assert send(idle, "orders", 7)["first"] == 7 and len(rows(idle, "orders")) == 7
+
+
+def test_a_backup_of_an_earlier_program_reaches_no_later_stream_of_its_name(idle: Daemon) -> None:
+    """The later stream has a first folder and no card, as if an earlier program had made it too."""
+    data, store = idle.place / "data", idle.place / "store"
+    idle.serve("--store", store.as_uri(), *AT_ONCE)
+    seal_each(idle, "a", {"n": 1})
+    idle.kill()
+    shutil.copytree(data, idle.place / "copy")
+    for folder in (data / "streams/a", store / "default/a", store / "_streams"):
+        shutil.rmtree(folder)
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 2})
+    idle.kill()
+    for folder in (data, store / "_streams"):
+        shutil.rmtree(folder)
+    (idle.place / "copy").rename(data)
+    (data / "streams/a/stream.json").write_text('{"name":"a","pins":[]}')
+    idle.serve("--take-over")
+    assert rows(idle, "a") == {1: "2"} and len(list((data / "set-aside").iterdir())) == 1
+
+
+@pytest.mark.parametrize("words", [(), ("--take-over",)])
+def test_a_stream_that_was_made_again_finds_its_table_and_keeps_its_rows_without_any_card(idle: Daemon, words: tuple[str, ...]) -> None:
+    shutil.copytree(FIXTURES / "streams-2", idle.place / "data")
+    shutil.rmtree(idle.place / "data/store/_streams")
+    (idle.place / "data/streams/orders/stream.json").write_text('{"name":"orders","pins":[]}')
+    if words:
+        shutil.rmtree(idle.place / "data/streams/orders")
+    idle.serve("--expire", "1s", *words)
+    assert send(idle, "orders", 4)["first"] == 4 and rows(idle, "orders") == {1: "1", 3: "3", 4: "4"} and troubles(idle) == ["expiry_held"]
+
+
+def test_a_log_that_has_lost_its_first_file_continues_its_table(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1}, {"n": 2})
+    idle.kill()
+    (idle.place / "data/streams/a/log/0/data.0").write_bytes(b"")
+    idle.serve(*AT_ONCE, "--take-over")
+    assert send(idle, "a", 3)["first"] == 3 and rows(idle, "a") == {1: "1", 2: "2", 3: "3"}
+
+
+def test_a_backup_goes_on_after_damaged_streams_and_can_move_to_another_store(idle: Daemon) -> None:
+    data, copy = idle.place / "data", idle.place / "copy"
+    idle.serve(*AT_ONCE)
+    for stream in "abc":
+        seal_each(idle, stream, {"n": 1}, {"n": 2})
+    idle.kill()
+    (folders(idle, "a")[0] / "records.parquet").unlink()
+    (data / "streams/b/log/metadata").write_bytes(b"")
+    assert "damaged: a (" in (said := idle.run("backup", data, copy, code=5).stderr) and "; b (its log was left out" in said
+    shutil.rmtree(data)
+    (copy / "store").rename(idle.place / "store")
+    copy.rename(data)
+    idle.serve("--store", (idle.place / "store").as_uri())
+    idle.run("stream", "accept-loss", "a", "--yes")
+    assert [rows(idle, stream) for stream in "abc"] == [{1: "1", 2: "2"}] * 3 and send(idle, "b", 3)["first"] == 3
+
+
+def test_no_query_sees_an_erased_row_while_a_lost_table_is_sealed_again(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE)
+    send(idle, "a", 1, 2, 3)
+    idle.ask("/v1/streams/a/consumers/slow?position=0", method="PUT")
+    idle.run("stream", "erase", "a", "--yes", stdin=b"2")
+    shutil.rmtree(idle.place / "data/store/default/a")
+    command = idle.start("stream", "accept-loss", "a", "--yes")
+    while command.poll() is None:
+        assert "2" not in [row[0] for row in json.load(idle.open("/v1/streams/a/rows")).get("rows", [])]
+    assert command.returncode == 0 and rows(idle, "a") == {1: "1", 3: "3"}
 
 
 def test_the_directory_of_version_2_opens_with_its_cards(idle: Daemon) -> None:

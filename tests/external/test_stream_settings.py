@@ -21,7 +21,7 @@ def test_settings_count_at_once_and_survive_a_kill_and_a_lost_directory(idle: Da
     idle.serve(*store, "--seal-after", "1h")
     send(idle, "a", 1)
     send(idle, "b", 1)
-    assert re.search(r"expire +30d \(its own\)", idle.run("stream", "set", "a", "expire=30d", "keep=1d,1GiB").stdout)
+    assert re.search(r"expire=30d \(its own\)", idle.run("stream", "set", "a", "expire=30d", "keep=1d,1GiB").stdout)
     idle.ask("/v1/streams/a", method="PATCH", body=json.dumps({"seal-after": "10ms"}))
     until(lambda: show(idle, "a")["unsealed"] == 0, "the record is sealed")
     assert show(idle, "b")["unsealed"] == 1 and show(idle, "a")["keep"] == ["1d", "1GiB"]

@@ -180,6 +180,8 @@ def test_lost_files_raise_a_condition_and_one_command_lets_the_rest_answer(idle:
         "the oldest objects": (oldest, "manifests/00000000000000000001.json", [2, 3, 4]),
         "everything": ([path for path in store.rglob("*") if path.is_file()], "manifests are missing", [1, 2, 3, 4]),
     }[lost]
+    if lost == "a file":
+        idle.ask("/v1/streams/a/trim?before=3", method="POST")
     idle.kill()
     for path in gone:
         path.unlink()
@@ -250,10 +252,12 @@ def test_nothing_takes_the_place_of_a_lost_manifest_and_the_running_daemon_accep
 
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_a_stream_without_its_description_fails_and_is_not_denied(idle: Daemon, is_removed: bool) -> None:
-    idle.serve(*AT_ONCE)
+    idle.serve()
     for name in "ab":
-        seal_each(idle, name, {"n": 1})
+        send(idle, name, 1)
     idle.kill()
+    # Otherwise the store would say what the file has said.
+    shutil.rmtree(idle.place / "data/store/_streams", ignore_errors=True)
     description = idle.place / "data/streams/a/stream.json"
     change(description, '"a"', '"c"')
     if is_removed:
@@ -289,9 +293,9 @@ def test_a_damaged_pin_or_erasure_changes_no_row_and_the_manual_mends_it(idle: D
     change(pins, '"n"', '"o"')
     change(erasures, '"count":1', '"count":2')
     idle.serve(*AT_ONCE)
-    for path in (pins, erasures):
-        said = f"{path.name} is damaged: it does not match its checksum"
-        until(lambda said=said: said in json.dumps(idle.ask("/v1/status")), said)
+    until(lambda: "erasures.json is damaged: it does not match its checksum" in json.dumps(idle.ask("/v1/status")), "it is named")
+    until(lambda: idle.open("/v1/streams/a").status == 200, "the store's card has replaced the damaged one")
+    assert [one["path"] for one in show(idle, "a")["columns"] if one["is_pinned"]] == ["n"] and '"o"' not in pins.read_text()
     idle.kill()
     pins.write_text('{"name":"a","pins":[]}')
     erasures.unlink()
@@ -340,6 +344,7 @@ def test_a_file_with_a_flipped_byte_can_be_given_up(idle: Daemon) -> None:
     seal_each(idle, "a", {"n": 1}, {"n": 2})
     path = folders(idle, "a")[0] / "records.parquet"
     path.write_bytes(b"PAR1XX" + path.read_bytes()[6:])
+    idle.ask("/v1/streams/a/trim?before=2", method="POST")
     assert "1 row of records 1 to 1" in idle.run("stream", "accept-loss", "a", "--yes").stdout
     assert column(idle, "default.a", "n") == [2]
 

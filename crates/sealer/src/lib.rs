@@ -95,6 +95,7 @@ pub use maintain::audit::{Audit, Depth, audit};
 pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
 pub use maintain::copy::copy_table;
 pub use maintain::keeper::{Erased, Keeper, Kept};
+pub use maintain::limits::last_bounds;
 pub use maintain::loss::{Loss, accept_loss};
 pub use maintain::mending::Mender;
 pub use maintain::numbers::{first_in_step, skip_lost_numbers};

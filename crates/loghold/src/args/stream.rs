@@ -47,9 +47,10 @@ Example:
   loghold sql -o raw \"SELECT _record FROM orders WHERE email = 'a@example.com'\" | loghold stream erase orders --yes";
 
 const SET_HELP: &str = "\
-expire      when rows leave the table: an age such as 30d, a size such as 1TiB, or never
-keep        which sealed records stay in the log: an age, a size, unseen, or all
-seal-after  how long a record waits at most until it is in the store
+The settings are:
+  expire      when rows leave the table: an age such as 30d, a size such as 1TiB, or never
+  keep        which sealed records stay in the log: an age, a size, unseen, or all
+  seal-after  how long a record waits at most until it is in the store
 
 Two bounds are separated by a comma. The value default leaves a setting to the daemon's option of the same name. The stream stores its settings in its directory and in the store, so they survive a take-over.
 

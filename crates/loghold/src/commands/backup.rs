@@ -17,7 +17,7 @@ struct Copied {
     stream: String,
     last_record: u64,
     bytes: u64,
-    /// The damage that its log has, and so the copy too.
+    /// The damage that it has. The copy has what could be read.
     damage: Option<String>,
 }
 
@@ -40,12 +40,14 @@ pub(crate) fn run(
     })?;
     let cells = |one: &Copied| vec![one.stream.clone(), one.last_record.to_string(), show_bytes(one.bytes)];
     print_rows(settings.format, &["STREAM", "LAST RECORD", "SIZE"], &all, cells)?;
-    if let Some((stream, damage)) = all.iter().find_map(|one| Some((&one.stream, one.damage.as_ref()?))) {
+    let damaged: Vec<String> =
+        all.iter().filter_map(|one| Some(format!("{} ({})", one.stream, one.damage.as_ref()?))).collect();
+    if !damaged.is_empty() {
         return Err(Failure::new(
             Exit::Corrupt,
-            format!("the copy is complete, but the log of {stream} is damaged: {damage}"),
+            format!("the copy can be served, but these streams are damaged: {}", damaged.join("; ")),
         )
-        .hint(format!("`loghold stream accept-loss {stream}` gives its damaged records up")));
+        .hint("`loghold status` says what mends them; make another backup then"));
     }
     let take_over = if *without_tables { " --take-over" } else { "" };
     Notes::new(settings).say(&format!("`loghold serve {}{take_over}` opens the copy", to.display()));

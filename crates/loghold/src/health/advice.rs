@@ -6,7 +6,7 @@ use streams::{Concern, Condition};
 
 use crate::health::trouble::Trouble;
 
-const TAKE_OVER: &str = "If the log was only moved, put it back. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
+const TAKE_OVER: &str = "If the log was only moved, put it back. If it cannot be opened and `loghold log repair` does not help, move it away. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
 
 impl From<Condition> for Trouble {
     fn from(Condition { concern, what, stream, consumer, needs_take_over }: Condition) -> Trouble {
@@ -118,7 +118,7 @@ fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Op
             )
         }
         Concern::ExpiryHeld => format!(
-            "Correct the option, or store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
+            "If `--expire` names it, correct that. Otherwise store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
         ),
         Concern::ConsumerStuck => {
             format!(

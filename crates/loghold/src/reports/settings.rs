@@ -7,7 +7,7 @@ use streams::{InForce, Shown, Source};
 /// One setting as it counts now.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SettingReport {
-    pub(crate) name: String,
+    name: String,
     value: String,
     source: SettingSource,
     /// The value that the stream stores, even if another one counts.
@@ -52,9 +52,8 @@ impl SettingReport {
         in_force.shown.iter().map(report).collect()
     }
 
-    /// Returns its name and its value for people.
-    pub(crate) fn line(&self) -> Option<(&'static str, String)> {
-        let name = streams::Setting::NAMES.into_iter().find(|name| *name == self.name)?;
+    /// Returns a line for people.
+    pub(crate) fn line(&self) -> (&'static str, String) {
         let source = match (self.source, &self.stored) {
             (SettingSource::Default, _) => "as for all streams".to_owned(),
             (SettingSource::Stream, _) => "its own".to_owned(),
@@ -64,6 +63,6 @@ impl SettingReport {
             }
             (SettingSource::Held, _) => "because its own bound has gone missing".to_owned(),
         };
-        Some((name, format!("{} ({source})", self.value)))
+        ("setting", format!("{}={} ({source})", self.name, self.value))
     }
 }

@@ -8,20 +8,25 @@ use crate::files::shaped::shown_chunks;
 use crate::maintain::steady_time::FOLDER;
 use crate::seal::publishing::RACES_MAX;
 
-/// Makes another store equal to that of a table that shapes itself, and returns the chain that was copied. Each file is
+/// Makes another store equal to that of a table that shapes itself, and returns the chain that was copied, with the first
+/// file that the table has lost. The copy lacks the lost files too. Each file is
 /// checked against its digest. A second call copies only the chunks that are new. Nobody else may use the other store.
 ///
 /// # Errors
-/// [`Error::Damaged`] if the table has lost a file; those of both stores.
-pub fn copy_table(from: &Store, to: &Store) -> Result<ManifestChain, Error> {
+/// [`Error::Damaged`] if its manifests cannot be read; those of both stores.
+pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Error>), Error> {
     let mut chain = ManifestChain::of(from);
-    for _ in 0..RACES_MAX {
+    'anew: for _ in 0..RACES_MAX {
         chain.copy_to(to)?;
         let needed: Vec<&Manifest> = chain.live().into_iter().chain(shown_chunks(&chain)?).collect();
-        match needed.iter().try_for_each(|chunk| copy_chunk(chunk, from, to)) {
-            // The copy has taken longer than the grace.
-            Err(Error::Damaged { name, .. }) if is_dead(&name, &chain)? => continue,
-            copied => copied?,
+        let mut loss = None;
+        for chunk in &needed {
+            match copy_chunk(chunk, from, to) {
+                // The copy has taken longer than the grace.
+                Err(Error::Damaged { name, .. }) if is_dead(&name, &chain)? => continue 'anew,
+                Err(damaged @ Error::Damaged { .. }) => loss = loss.or(Some(damaged)),
+                copied => copied?,
+            }
         }
         let needed: HashSet<&str> = needed.iter().map(|chunk| chunk.path.as_str()).collect();
         let copied = to.place().folders("chunks")?.into_iter().map(|name| format!("chunks/{name}"));
@@ -31,7 +36,7 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<ManifestChain, Error> {
         for name in ["clock", "limits"].map(|note| format!("{FOLDER}/{note}.json")) {
             from.place().get(&name, u64::MAX)?.map_or(Ok(()), |bytes| to.place().put(&name, bytes))?;
         }
-        return Ok(chain);
+        return Ok((chain, loss));
     }
     let what = "copying the table: its files were replaced all the time".to_owned();
     Err(Error::Store { what, is_transient: true })

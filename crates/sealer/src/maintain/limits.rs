@@ -3,11 +3,13 @@
 //!
 //! Only the keeper knows what a table keeps. It leaves a note in the store, which a compaction obeys.
 
+use std::time::Duration;
+
 use chunk_store::{Error, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::maintain::steady_time::millis;
-use crate::plan::upkeep::Upkeep;
+use crate::plan::upkeep::{Expiry, Upkeep};
 
 /// A merged chunk has at most one part in this many of what a table keeps.
 pub(crate) const PARTS_OF_KEPT: u32 = 10;
@@ -19,6 +21,18 @@ const NOTE_BYTES_MAX: u64 = 1024;
 pub(crate) struct Limits {
     pub(crate) bytes_max: u64,
     pub(crate) span_ms_max: u64,
+}
+
+/// Returns the bounds by which the rows of a store have expired under its last keeper. They may be a little stricter than
+/// they were.
+///
+/// # Errors
+/// [`Error::Store`], [`Error::Damaged`].
+pub fn last_bounds(store: &Store) -> Result<Vec<Expiry>, Error> {
+    let Limits { bytes_max, span_ms_max } = Limits::read(store)?;
+    let whole = |part: u64| part.checked_mul(PARTS_OF_KEPT.into()).filter(|whole| *whole > 0);
+    let age = whole(span_ms_max).map(|ms| Expiry::Age(Duration::from_millis(ms)));
+    Ok(age.into_iter().chain(whole(bytes_max).map(Expiry::Bytes)).collect())
 }
 
 impl Limits {

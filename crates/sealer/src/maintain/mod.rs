@@ -7,7 +7,7 @@ pub(crate) mod copy;
 pub(crate) mod expiry;
 pub(crate) mod graces;
 pub(crate) mod keeper;
-mod limits;
+pub(crate) mod limits;
 pub(crate) mod loss;
 pub(crate) mod mending;
 pub(crate) mod numbers;

@@ -129,6 +129,8 @@ impl Streams {
         if let Some(named) = stream.as_ref().and_then(Stream::named).filter(|_| !needs.takes_superseded) {
             named.expect_not_superseded()?;
         }
+        // A change that asks the store has no numbers.
+        stream.iter().filter(|_| !needs.asks_store).try_for_each(Stream::expect_numbered)?;
         check(stream.as_ref())?;
         needs.room.map_or(Ok(()), |bytes| site.take_room(bytes)).map(|()| stream)
     }

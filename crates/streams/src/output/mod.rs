@@ -215,9 +215,10 @@ impl Output {
     /// # Errors
     /// Those of [`LiveTables::snapshot`].
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
+        let may_show = self.source().expect_may_show();
         let snapshot = self.for_query(|| self.tables().and_then(|(tables, log)| tables.live.snapshot(&log)));
         locked(&self.seen).is_queried = true;
-        snapshot
+        may_show.and_then(|()| self.source().expect_may_show()).and(snapshot)
     }
 
     /// Does work for a query once the plan is known to be current, and notes its failure.

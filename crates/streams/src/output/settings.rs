@@ -27,6 +27,14 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Is asked before and after each snapshot.
+    ///
+    /// # Errors
+    /// Says why the tables must not be shown now.
+    fn expect_may_show(&self) -> Result<(), sealer::Error> {
+        Ok(())
+    }
+
     /// Returns who may stop a pin.
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None

@@ -74,7 +74,9 @@ impl Streams {
     /// # Errors
     /// Those of [`Streams::find`] and of the log.
     pub fn position_of_group(&self, group: &str, stream: &str) -> Result<Option<u64>, Error> {
-        let status = self.find(stream)?.reader()?.consumer_status(&consumer_of(group))?;
+        let stream = self.find(stream)?;
+        let status =
+            stream.expect_numbered().and_then(|()| stream.reader())?.consumer_status(&consumer_of(group))?;
         Ok(status.map(|status| status.position.map_or(0, rtrans::TransId::get)))
     }
 

@@ -4,13 +4,16 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chunk_store::{ManifestChain, Origin};
 use host::locked;
+use rtrans::{Reader, TransId};
 
 use crate::error::Error;
 use crate::registry::watching::watch_site;
 use crate::registry::{Streams, Unreadable};
 use crate::site::card::Card;
 use crate::site::dir::{NoCard, StreamsDir};
+use crate::site::name::{SEALER, table_of};
 use crate::site::rules::Rules;
 use crate::site::settings::doubt_bound;
 use crate::site::{OpenSite, Site};
@@ -41,11 +44,10 @@ impl Streams {
             .set(Arc::clone(&site))
             .map_err(|_| Error::Invalid("a daemon has one directory of streams".to_owned()))?;
         self.look_at_room();
+        let is_store_there = site.is_taking_over || self.claim_in_time(&site)?;
         if site.is_taking_over {
             site.tenure.expect_own()?;
             self.adopt_tables(&site)?;
-        } else {
-            self.claim_in_time(&site)?;
         }
         locked(&self.0.state).removed = site.dir.removals()?.into_iter().collect();
         self.0.groups.read(&site.dir);
@@ -61,6 +63,13 @@ impl Streams {
         if site.is_taking_over {
             self.for_each(&streams, |stream| stream.step(continue_table).unwrap_or(Ok(())))?;
         }
+        // Otherwise their sealers do this, and clients have to wait.
+        let unsettled: Vec<_> =
+            streams.iter().filter(|stream| is_store_there && stream.expect_numbered().is_err()).collect();
+        self.for_each(&unsettled, |stream| {
+            stream.step(Stream::align_if_due);
+            Ok(())
+        })?;
         for stream in &streams {
             self.start(stream);
         }
@@ -68,16 +77,16 @@ impl Streams {
         Ok(())
     }
 
-    /// Fails if the store says in time that another daemon has the namespace. Otherwise the claim is written later.
-    fn claim_in_time(&self, site: &Arc<OpenSite>) -> Result<(), Error> {
+    /// Fails if the store says in time that another daemon has the namespace. Returns false if the claim is written later.
+    fn claim_in_time(&self, site: &Arc<OpenSite>) -> Result<bool, Error> {
         let (own, (sender, answer)) = (Arc::clone(site), sync_channel(1));
         let claim = move || drop(sender.send(own.tenure.expect_own()));
         match &self.0.runtime {
             Some(runtime) => drop(runtime.spawn_blocking(claim)),
             None => claim(),
         }
-        drop(answer.recv_timeout(ANSWER_MAX));
-        site.tenure.expect_not_lost()
+        let is_claimed = answer.recv_timeout(ANSWER_MAX).is_ok_and(|claimed| claimed.is_ok());
+        site.tenure.expect_not_lost().map(|()| is_claimed)
     }
 
     /// Gives the directory a stream for each one that the store has, and takes out those that the store knows to be removed.
@@ -129,7 +138,11 @@ fn adopt(site: &OpenSite, table: &str, own: Option<&Result<Card, NoCard>>) -> Re
         site.cards.store_in(&gone.folder()).place().remove_folder("")?;
     }
     match own {
-        Some(Ok(own)) if own.meet(stored.card.as_ref()).is_some() => return dir.make_log(table, &site.clock),
+        Some(Ok(own))
+            if own.meet(stored.card.as_ref()).map_or(Ok(false), |met| has_its_table(site, own, &met))? =>
+        {
+            return dir.make_log(table, &site.clock);
+        }
         Some(Ok(own)) => {
             let path = dir.set_aside(table)?;
             tracing::warn!(
@@ -143,6 +156,20 @@ fn adopt(site: &OpenSite, table: &str, own: Option<&Result<Card, NoCard>>) -> Re
     }
     card_from_store(site, table)?
         .map_or(Ok(()), |card| dir.make_log(table, &site.clock).and_then(|()| dir.save_card(table, &card)))
+}
+
+/// Returns false if an earlier program has removed a stream. It had no ids, so the only sign is that the store has gone on
+/// without any of the records that this log has sealed.
+fn has_its_table(site: &OpenSite, own: &Card, met: &Card) -> Result<bool, Error> {
+    let log = (own.id.is_none() && site.has_gone_on)
+        .then(|| site.dir.home_of(&table_of(&own.name), &own.name).reader().ok());
+    let has_sealed = |log: &Reader| {
+        log.consumer_status(SEALER).is_ok_and(|sealer| sealer.is_some_and(|own| own.position.is_some()))
+    };
+    let Some(log) = log.flatten().filter(has_sealed) else { return Ok(true) };
+    let mut chain = ManifestChain::of(&site.cards.store_in(&met.folder()));
+    chain.refresh()?;
+    Ok(chain.head().is_some() && Origin::of(&mut chain)?.first_unsealed(&log) != Some(TransId::FIRST))
 }
 
 /// Returns the card for a directory that has none, if the store has a stream of this table.

@@ -30,7 +30,7 @@ pub struct BackedUp {
     pub last_record: u64,
     /// The size of its log and its table.
     pub bytes: u64,
-    /// The damage that its log has, and so the copy too.
+    /// The damage that it has. The copy has what could be read.
     pub damage: Option<String>,
 }
 
@@ -67,8 +67,22 @@ pub fn back_up(
     let tables = store
         .map(|store| [store.clone(), own].map(|store| Cards { store, namespace: claim.namespace.clone() }));
     let copying = Copying { from, to, tables };
-    for table in copying.from.streams()?.into_keys() {
-        copying.copy(&table)?.into_iter().for_each(&mut *done);
+    for (table, card) in copying.from.streams()? {
+        // One damaged stream must not keep the others from their backup.
+        let left_out = |why| {
+            Some(BackedUp {
+                name: table.clone(),
+                last_record: 0,
+                bytes: 0,
+                damage: Some(format!("it was left out: {why}")),
+            })
+        };
+        let copied = match card.map(|_| copying.copy(&table)) {
+            Err(no) => left_out(no.why),
+            Ok(Err(Error::Superseded(why))) => left_out(why),
+            Ok(copied) => copied?,
+        };
+        copied.into_iter().for_each(&mut *done);
     }
     copying.from.groups().map_or(Ok(()), |groups| copying.to.save_groups(&groups))?;
     let claim = if store.is_some() { Claimed { store: None, number: 0, ..claim } } else { claim };
@@ -130,7 +144,10 @@ impl Copying {
         let card = self.from.card(table).map_err(|no| Error::Disk(no.why))?;
         let Some((card, [cards, _])) = card.as_ref().zip(self.tables.as_ref()) else { return Ok(card) };
         let superseded = || {
-            Error::Invalid(format!("the stream {} of this directory was removed from its store", card.name))
+            Error::Superseded(format!(
+                "the stream {} of this directory was removed from its store",
+                card.name
+            ))
         };
         card.meet(cards.read(table)?.card.as_ref()).map(Some).ok_or_else(superseded)
     }
@@ -140,28 +157,37 @@ impl Copying {
         let copy = |[from, to]: &[Cards; 2]| {
             copy_table(&from.store_in(&card.folder()), &to.store_in(&card.folder()))
         };
-        let chain = self.tables.as_ref().map(copy).transpose()?;
+        let (chain, mut damage) = match self.tables.as_ref().map(copy).transpose() {
+            Err(damaged @ sealer::Error::Damaged { .. }) => {
+                (None, Some(format!("its table was left out: {damaged}")))
+            }
+            copied => {
+                copied?.map_or((None, None), |(chain, lost)| (Some(chain), lost.map(|lost| lost.to_string())))
+            }
+        };
         self.to.clear(table)?;
         if self.from.joining::<Value>(table)?.is_some() {
             return Err(Error::Later(format!("the log of {table} has not joined its table yet")));
         }
         self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
         let home = self.to.home_of(table, table);
-        let copied = self.from.home_of(table, table).reader()?.backup(home.path())?;
+        let copied = match self.from.home_of(table, table).reader() {
+            Ok(log) => log.backup(home.path())?,
+            Err(error) => {
+                let damage = Some(format!("its log was left out: {error}"));
+                return Ok(Some(BackedUp { name: card.name.clone(), last_record: 0, bytes: 0, damage }));
+            }
+        };
         let log = home.reader()?;
         let in_table: u64 =
             chain.iter().flat_map(ManifestChain::live).map(chunk_store::Manifest::bytes).sum();
-        if let Some([_, own]) = &self.tables
+        if let Some([_, own]) = self.tables.as_ref().filter(|_| chain.is_some())
             && !joins(&log, &own.store_in(&card.folder()))?
         {
             return Ok(None);
         }
-        let damage = copied
-            .findings
-            .list
-            .first()
-            .filter(|_| !copied.findings.is_sound())
-            .map(|found| found.at.to_string());
+        let in_log = copied.findings.list.first().filter(|_| !copied.findings.is_sound());
+        damage = damage.or(in_log.map(|found| format!("its log is damaged: {}", found.at)));
         let last_record = log.next_id().get() - 1;
         Ok(Some(BackedUp { name: card.name.clone(), last_record, bytes: copied.bytes + in_table, damage }))
     }

@@ -86,6 +86,18 @@ impl Card {
         }
     }
 
+    /// Returns what the name of a table's folder says about its stream. `None` if no stream can have that folder.
+    pub(crate) fn of_folder(name: &str, folder: &str) -> Option<Card> {
+        let id = folder.split_once('-').map(|(_, id)| id.to_owned());
+        let card = Card { folder: id.as_ref().map(|_| folder.to_owned()), id, ..Card::of_first(name) };
+        card.check().ok().map(|()| card)
+    }
+
+    /// Returns whether it was not there when its stream was made, so that it may lack decisions.
+    pub(crate) fn is_younger_than_stream(&self) -> bool {
+        self.made_ms == 0
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Card, Flaw> {
         #[derive(Deserialize)]
         struct Version {

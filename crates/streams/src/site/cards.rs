@@ -7,7 +7,7 @@ use chunk_store::{Created, Store};
 
 use crate::error::Error;
 use crate::site::card::{Card, Flaw};
-use crate::site::name::{expect_stream_name, stem_of, table_in, table_of};
+use crate::site::name::{stem_of, table_in, table_of};
 
 /// The folder of the cards. No namespace has this name.
 const CARDS: &str = "_streams";
@@ -62,7 +62,11 @@ impl Cards {
     /// Writes the card after one that was read. `None` if another was first.
     pub(crate) fn write(&self, card: &Card, after: &Stored) -> Result<Option<Stored>, Error> {
         let (table, number, place) = (table_of(&card.name), after.number + 1, self.store.place());
-        if place.put_new(&self.name_of(&table, number), card.encode().into())? == Created::Before {
+        let (name, bytes) = (self.name_of(&table, number), card.encode());
+        // The first writer may be this one, if its answer was lost.
+        if place.put_new(&name, bytes.clone().into())? == Created::Before
+            && place.get(&name, CARD_BYTES_MAX)?.is_none_or(|first| first != bytes)
+        {
             return Ok(None);
         }
         // The card before stays, in case this one is damaged. But nothing stays of a stream that was removed.
@@ -72,22 +76,39 @@ impl Cards {
         Ok(Some(Stored { number, card: Some(card.clone()), is_damaged: false }))
     }
 
-    /// Like [`Cards::read`], and a table of an earlier program, which wrote no cards, gets one without an id.
+    /// Like [`Cards::read`], and a table whose cards are lost gets one without decisions. So does one of an earlier program.
     pub(crate) fn read_any(&self, table: &str) -> Result<Stored, Error> {
         let stored = self.read(table)?;
         if stored.card.is_some() {
             return Ok(stored);
         }
-        let name = self.store_in(table).dataset()?;
-        let name = name.filter(|name| expect_stream_name(name).is_ok() && table_of(name) == table);
-        Ok(Stored { card: name.as_deref().map(Card::of_first), ..stored })
+        let card = self
+            .card_of_folder(table, table)?
+            .map_or_else(|| self.card_of_later_folder(table), |card| Ok(Some(card)))?;
+        Ok(Stored { card, ..stored })
+    }
+
+    /// Finds the folder of a stream that was made again, without its cards.
+    pub(crate) fn card_of_later_folder(&self, table: &str) -> Result<Option<Card>, Error> {
+        let folders = self.store.place().folders(&self.namespace)?;
+        let mut later = folders.iter().filter(|folder| *folder != table && stem_of(folder) == stem_of(table));
+        later.find_map(|folder| self.card_of_folder(table, folder).transpose()).transpose()
+    }
+
+    fn card_of_folder(&self, table: &str, folder: &str) -> Result<Option<Card>, Error> {
+        let name = self.store_in(folder).dataset()?;
+        Ok(name.filter(|name| table_of(name) == table).and_then(|name| Card::of_folder(&name, folder)))
     }
 
     /// Returns the names of all tables that have a card or a folder. Their streams may be removed.
     pub(crate) fn tables(&self) -> Result<BTreeSet<String>, Error> {
         let folders = self.store.place().folders(&self.namespace)?;
-        let first = folders.into_iter().filter(|folder| table_in(folder) == Some(folder));
-        Ok(first.chain(self.with_cards()?).collect())
+        Ok(folders
+            .iter()
+            .filter_map(|folder| table_in(folder))
+            .map(str::to_owned)
+            .chain(self.with_cards()?)
+            .collect())
     }
 
     /// Returns the tables that have a folder, each with that folder. The cards are read only where the names leave a doubt.

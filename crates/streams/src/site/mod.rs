@@ -59,6 +59,8 @@ pub(crate) struct OpenSite {
     pub(crate) rules: Mutex<Arc<Rules>>,
     /// Whether the store may have tables that the directory does not continue, so that the start has to wait for it.
     pub(crate) is_taking_over: bool,
+    /// Whether another directory, or a later state of this one, has had the namespace since.
+    pub(crate) has_gone_on: bool,
 }
 
 impl Site {
@@ -104,6 +106,7 @@ impl Site {
             room: Room::default(),
             clock: clock.clone(),
             rules: Mutex::new(Arc::new(rules)),
+            has_gone_on: known.is_some_and(|known| known < number),
             is_taking_over: takes_over || known.is_none(),
             dir,
             site: self,
@@ -119,7 +122,7 @@ impl Site {
     ) -> Result<Option<u64>, Error> {
         let Some(known) = &identity.claim else { return Ok(None) };
         let (shown, is_backup) = (self.dir.display(), identity.backup.is_some());
-        if is_backup && store.is_some() && self.if_claimed == IfClaimed::Refuse {
+        if is_backup && known.store.is_some() && self.if_claimed == IfClaimed::Refuse {
             let what = format!(
                 "{shown} is a backup, and its daemon may still have the namespace {}",
                 known.namespace
@@ -143,6 +146,7 @@ impl Site {
             );
             return Err(Error::Invalid(what));
         }
+        tracing::warn!("remove {shown}/{STORE} now: nothing reads it any more, and no erasure reaches it");
         Ok(None)
     }
 }

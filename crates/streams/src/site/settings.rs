@@ -121,7 +121,22 @@ pub(crate) fn check(name: &str, text: &str) -> Result<(), String> {
 
 /// Writes down the bound that an option gives to a stream, so that a later run notices if it is missing.
 pub(crate) fn remember_option(card: &mut Card, rules: &Rules, now_ms: u64) {
-    let Some(bounds) = rules.bounds_of(Some(&table_of(&card.name))) else { return };
+    if let Some(bounds) = rules.bounds_of(Some(&table_of(&card.name))) {
+        remember(card, &bounds, now_ms);
+    }
+}
+
+/// Takes the bounds that a table has had for its own, if nobody knows them and the general ones would remove more.
+pub(crate) fn remember_if_looser(card: &mut Card, had: Vec<Expiry>, rules: &Rules, now_ms: u64) {
+    let (mut before, now) = (Upkeep::default(), InForce::of(card, rules));
+    before.expire = had;
+    let is_general = now.shown.iter().any(|shown| (shown.name, shown.source) == (EXPIRE, Source::Default));
+    if is_general && now.upkeep.is_stricter_than(&before) {
+        remember(card, &before.expire, now_ms);
+    }
+}
+
+fn remember(card: &mut Card, bounds: &[Expiry], now_ms: u64) {
     let exact = |bound: &Expiry| match bound {
         Expiry::Age(age) if age.subsec_nanos() > 0 => format!("{}ms", age.as_millis().max(1)),
         Expiry::Age(age) if age.as_secs() % 86_400 == 0 => format!("{}d", age.as_secs() / 86_400),
@@ -168,7 +183,7 @@ impl InForce {
         let shown = vec![
             shown(EXPIRE, listed(upkeep.expire.iter().map(ToString::to_string), "never"), Some(source)),
             shown(KEEP, listed(keep.iter().map(ToString::to_string), "all"), None),
-            shown(SEAL_AFTER, show_duration(seal_after), None),
+            shown(SEAL_AFTER, show_duration(seal_after).replace(" 00s", "").replace(" 00m", ""), None),
         ];
         let missed_bound =
             card.setting(EXPIRE_BY_OPTION).filter(|_| source == Source::Held).map(str::to_owned);

@@ -119,7 +119,7 @@ impl Stream {
             let steps = [
                 unless_crashed(|| self.erase_from_log(own)),
                 unless_crashed(|| own.erase_from_table()),
-                unless_crashed(|| own.check_table()),
+                unless_crashed(|| own.check_table().map(|()| erasures.note_table_checked())),
                 unless_crashed(|| own.erase_from_files()),
             ];
             steps.into_iter().collect::<Result<(), Error>>()
@@ -132,6 +132,12 @@ impl Stream {
             .then_some(RETRY_EVERY)
             .or(left.map(|left| left.max(RETRY_EVERY)))
             .map_or(Turn::Soon, Turn::After)
+    }
+
+    /// Takes the erased rows out again that a mended table has got from the log.
+    pub(super) fn check_mended_table(&self, own: &Own) -> Result<(), Error> {
+        let _aligned = self.aligned()?;
+        own.check_table().map(|()| own.named.erasures.note_table_checked())
     }
 
     /// Trims the log beyond the file with the last erased record, as soon as all consumers have seen that file.
@@ -192,8 +198,9 @@ impl Own {
         // The keeper's next turn says when the grace ends.
         output.wake_keeper();
         self.named.erasures.change(|all| {
-            // Only this task removes requests, so the first ones are still the same.
-            for request in all.iter_mut().take(requests.len()).filter(|request| request.is_in_table()) {
+            for request in all.iter_mut().filter(|request| {
+                request.is_in_table() && requests.iter().any(|known| known.records == request.records)
+            }) {
                 request.taken_out = take(&mut request.records);
                 (request.epoch, request.is_checked, request.unseen_since) = (Some(epoch), true, self.now());
             }
@@ -216,7 +223,9 @@ impl Own {
         let erased = output.change_store(|keeper| keeper.erase(&records))?.ok_or(Error::Interrupted)?;
         output.wake_keeper();
         self.named.erasures.change(|all| {
-            for request in all.iter_mut().take(requests.len()).filter(|request| request.is_unchecked()) {
+            for request in all.iter_mut().filter(|request| {
+                request.is_unchecked() && requests.iter().any(|known| known.taken_out == request.taken_out)
+            }) {
                 request.is_checked = true;
                 if erased.rows > 0 || request.epoch > Some(erased.epoch) {
                     (request.epoch, request.unseen_since) = (Some(erased.epoch), self.now());

@@ -118,7 +118,7 @@ impl Own {
             .map(|why| failing(format!("the log of {name} cannot get the numbers of its table: {why}")));
         let held = named.in_force().missed_bound.as_ref().map(|bound| {
             Concern::ExpiryHeld.because(format!(
-                "no rows of {name} expire, because an earlier start had --expire {name}={bound}, and this one has only a stricter bound for all streams"
+                "no rows of {name} expire, because its own bound has gone missing, and the one for all streams is stricter than its last one ({bound})"
             ))
         });
         let has_other_history = self.output.has_other_history();

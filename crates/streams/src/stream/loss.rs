@@ -62,6 +62,13 @@ impl Stream {
                 // A lost file of the last chunk is among the lost chunks.
                 Some(error.to_string()).filter(|_| loss.chunks.is_empty())
             }
+            Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
+                let advice = "start the daemon once with --take-over, which keeps the records of both";
+                return Err(Error::Invalid(format!(
+                    "the log of {} does not continue its table: {advice}",
+                    named.name
+                )));
+            }
             // A damaged record is found in the log.
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
             refreshed => {
@@ -85,8 +92,10 @@ impl Stream {
         }
         if !losses.store.is_empty() {
             named.doubt_store();
+            named.erasures.doubt_table()?;
+            // If this call fails halfway, the keeper's task checks the table.
+            output.wake_keeper();
             losses.rows_in_log = output.without_sealer(|| own.mend_store(&losses.store))?;
-            named.erasures.doubt_table();
             // A mended file may have the name of a damaged one.
             let _checked_by_the_cache = named.site.copies.forget(&named.card().folder(), Duration::MAX);
         }
@@ -97,6 +106,9 @@ impl Stream {
             // If the loss has hit a pin, a sealer has to make the rows again.
             output.seal()?;
             output.refresh()?;
+        }
+        if named.erasures.expect_table_checked().is_err() {
+            self.check_mended_table(own)?;
         }
         output.look();
         Ok(losses)
@@ -146,7 +158,7 @@ impl Own {
     }
 }
 
-fn damaged_in(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, Error> {
+pub(super) fn damaged_in(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, Error> {
     let (end, mut damaged) = (log.next_id(), Vec::new());
     let mut batches = log.batches(log.first_id()..end).in_passing();
     while let Some(first) = batches.position()

@@ -213,7 +213,7 @@ impl Stream {
     /// # Errors
     /// [`Error::OtherLog`], and those of the log.
     pub fn read(&self, read: &Read) -> Result<(Follow, Option<rtrans::Error>), Error> {
-        let opened = self.0.log.opened()?;
+        let opened = self.expect_numbered().and_then(|()| Ok(self.0.log.opened()?))?;
         let (log, mut tries) = (&opened.reader, 0);
         loop {
             // Taken before anything is read, so that a rollback in the meantime is noticed.

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use host::locked;
 use sealer::{
-    Columns, Cut, Filter, Finality, Late, Layout, Numbering, PinGuard, Plan, Retain, Store, Table, Upkeep,
+    Columns, Cut, Expiry, Filter, Finality, Late, Layout, Numbering, PinGuard, Plan, Retain, Store, Table,
+    Upkeep, last_bounds,
 };
 
 use crate::error::Error;
@@ -16,7 +17,7 @@ use crate::site::OpenSite;
 use crate::site::card::Card;
 use crate::site::cards::Stored;
 use crate::site::name::{RECORDS, SEALER, table_of};
-use crate::site::settings::{InForce, remember_option};
+use crate::site::settings::{InForce, remember_if_looser, remember_option};
 use crate::stream::numbers::Numbers;
 use crate::stream::pinning::Pinning;
 use crate::stream::requests::Erasures;
@@ -54,7 +55,8 @@ impl Named {
     /// Reads nothing, and writes the card only if an option is new to it.
     pub(crate) fn new(card: Card, site: &Arc<OpenSite>) -> Named {
         let (table, in_force) = (table_of(&card.name), InForce::of(&card, &site.rules()));
-        let (revision, deciding, stored, is_current, numbers) = Default::default();
+        let (numbers, (revision, deciding, stored, is_current)) =
+            (Numbers::new(card.id.is_none()), Default::default());
         let named = Named {
             name: card.name.clone(),
             erasures: Erasures::new(&site.dir, &table),
@@ -154,9 +156,14 @@ impl Named {
             return Ok(known.clone());
         }
         let stored = self.site.cards.read(&self.table)?;
+        let without_card = stored.card.is_none() && self.card().is_younger_than_stream();
+        let (found, had) = if without_card { self.read_traces()? } else { (None, None) };
         let (_deciding, own) = (locked(&self.deciding), self.card());
-        let met = own.meet(stored.card.as_ref());
-        if let Some(met) = met.clone() {
+        let met = own.meet(stored.card.as_ref().or(found.as_ref()));
+        if let Some(mut met) = met.clone() {
+            if let Some(had) = had {
+                remember_if_looser(&mut met, had, &self.site.rules(), self.site.now_ms());
+            }
             // The directory is from before an erasure, so its log may have the values again.
             if met.erased_upto > own.erased_upto {
                 self.erasures.doubt_log_upto(met.erased_upto)?;
@@ -168,6 +175,20 @@ impl Named {
             Error::Superseded(format!("the store has a later stream in the place of {}", self.name))
         })?;
         Ok(known.insert(stored).clone())
+    }
+
+    /// Returns what the store knows without a card: whether its table is in a later folder, and which bounds its rows had.
+    fn read_traces(&self) -> Result<(Option<Card>, Option<Vec<Expiry>>), Error> {
+        let (cards, own) = (&self.site.cards, self.card());
+        let has_chunks = |store: &Store| Ok::<_, Error>(!store.place().folders("chunks")?.is_empty());
+        let is_lost = own.id.is_none() && !has_chunks(&self.table_store())?;
+        let found = if is_lost { cards.card_of_later_folder(&self.table)? } else { None };
+        let store = cards.store_in(&found.as_ref().unwrap_or(&own).folder());
+        let had = match has_chunks(&store)?.then(|| last_bounds(&store)).transpose() {
+            Err(sealer::Error::Damaged { .. }) => Some(Vec::new()),
+            read => read?,
+        };
+        Ok((found, had))
     }
 
     /// Gives the store the card, unless it has it. The caller has checked that the namespace is this daemon's.
@@ -236,6 +257,10 @@ impl PlanSource for Named {
         self.compare().map_err(Error::of_store)
     }
 
+    fn expect_may_show(&self) -> Result<(), sealer::Error> {
+        self.erasures.expect_table_checked().map_err(Error::of_store)
+    }
+
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         Some(Arc::<Pinning>::clone(&self.pinning))
     }
@@ -261,13 +286,13 @@ impl PlanSource for Named {
         let stream = self.name.as_str();
         match event {
             Event::Sealed(chunk, _) => {
-                tracing::debug!(stream, last = chunk.last_transid, "records were sealed")
+                tracing::debug!(stream, last = chunk.last_transid, "records were sealed");
             }
             Event::Retrying(error) | Event::Failed(error, _) => {
                 tracing::warn!(stream, %error, "sealing has failed, and is tried again");
             }
             Event::UpkeepFailed(error) => {
-                tracing::warn!(stream, %error, "upkeep has failed, and is tried again")
+                tracing::warn!(stream, %error, "upkeep has failed, and is tried again");
             }
             Event::Began(_) | Event::Overtaken | Event::Unplaced(_) | Event::Untaken(_) => {}
         }

@@ -3,6 +3,7 @@
 //! They differ when a log continues a table that has records of another one. No stored row may change, so a new log takes the
 //! place of the old one. It has a mark until the store knows it, and nothing is sealed or erased meanwhile.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -14,22 +15,30 @@ use sealer::{Continuation, continue_store, first_in_step};
 use crate::error::Error;
 use crate::log::renumbering::{Renumbered, Shift};
 use crate::site::name::SEALER;
+use crate::stream::loss::damaged_in;
 use crate::stream::requests::{Joint, Request};
 use crate::stream::{Own, Stream};
 
 /// How often the sealer compares the numbers again, for as long as that fails.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Numbers {
     /// The generation of the log that was seen to have the numbers of the table. Work that relies on that holds this.
     aligned: RwLock<Option<u64>>,
     tried_at: Mutex<Option<Duration>>,
     /// Why the last new log could not be made.
     failure: Mutex<Option<String>>,
+    /// Whether an earlier program has written the log, and its numbers were not compared yet. They may be about to change.
+    is_unsettled: AtomicBool,
 }
 
 impl Numbers {
+    pub(super) fn new(is_of_earlier_program: bool) -> Numbers {
+        let (aligned, tried_at, failure) = Default::default();
+        Numbers { aligned, tried_at, failure, is_unsettled: is_of_earlier_program.into() }
+    }
+
     /// Waits for the work that relies on equal numbers, and keeps further work away. They are compared again afterwards.
     pub(super) fn doubt(&self) -> RwLockWriteGuard<'_, Option<u64>> {
         let mut aligned = self.aligned.write().unwrap_or_else(PoisonError::into_inner);
@@ -49,6 +58,18 @@ impl Numbers {
 }
 
 impl Stream {
+    /// Fails while its records may still get other numbers, so that no client learns the old ones. It waits for nothing.
+    ///
+    /// # Errors
+    /// [`Error::Later`].
+    pub fn expect_numbered(&self) -> Result<(), Error> {
+        if self.named().is_some_and(|named| named.numbers.is_unsettled.load(Ordering::Relaxed)) {
+            let why = "after an upgrade, its store has to say once which numbers its records have";
+            return Err(Error::Later(format!("the stream {} waits for its store: {why}", self.name())));
+        }
+        Ok(())
+    }
+
     /// Returns a guard while which the log has the numbers of the table.
     pub(super) fn aligned(&self) -> Result<impl Sized + '_, Error> {
         let own = self.own()?;
@@ -58,13 +79,21 @@ impl Stream {
             }
             let mut aligned = own.named.numbers.aligned.write().unwrap_or_else(PoisonError::into_inner);
             if *aligned != Some(self.log().opened()?.generation) {
-                *aligned = Some(self.align(own, None)?);
+                let generation = self.align(own, None);
+                // If the table is damaged, waiting does not help.
+                if generation
+                    .as_ref()
+                    .is_err_and(|error| own.named.is_current() && !error.clone().of_store().is_transient())
+                {
+                    own.named.numbers.is_unsettled.store(false, Ordering::Relaxed);
+                }
+                *aligned = Some(generation?);
             }
         }
     }
 
     /// Aligns the numbers for the sealer. It can do without, and says better what is wrong with a table.
-    pub(super) fn align_if_due(&self) -> Result<(), Error> {
+    pub(crate) fn align_if_due(&self) -> Result<(), Error> {
         let (Own { named, output }, now) = (self.own()?, self.log().clock.monotonic());
         if output.sealer_failure().is_some() {
             drop(named.numbers.doubt());
@@ -93,7 +122,21 @@ impl Stream {
         own.join_table()?;
         let continued = output.without_sealer(|| {
             let (plan, store, log) = output.parts()?;
-            continue_store(&plan, &log, &store, Continuation::default())
+            let mut how = Continuation::default();
+            let unproved = match continue_store(&plan, &log, &store, how) {
+                Err(unproved @ sealer::Error::Plan { .. }) => unproved,
+                continued => return Ok(continued?),
+            };
+            // The timelines of a log go with its first file. The records of that file are lost anyway.
+            how.from = damaged_in(&log)?
+                .first()
+                .filter(|ids| *ids.start() == log.first_id())
+                .map(|ids| ids.end().next());
+            Ok::<_, Error>(if how.from.is_some() {
+                continue_store(&plan, &log, &store, how)
+            } else {
+                Err(unproved)
+            }?)
         })?;
         let (start, shift) =
             (continued.first_in_log, Shift([continued.first_in_log, continued.first_in_store]));
@@ -118,6 +161,7 @@ impl Stream {
             replaced?;
         }
         *locked(&named.numbers.failure) = None;
+        named.numbers.is_unsettled.store(false, Ordering::Relaxed);
         // A crash may have left a log that was not finished.
         named.site.dir.remove_next_log(&named.table)?;
         Ok(self.log().opened()?.generation)
@@ -125,7 +169,7 @@ impl Stream {
 
     fn find_joint(&self, Own { named, output }: &Own) -> Result<Joint, Error> {
         output.refresh()?;
-        let unjoined = || Error::Later(format!("the log of {} does not continue its table", named.name));
+        let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", named.name));
         let outlook = output.outlook().ok_or_else(unjoined)?;
         let (in_log, sealed) = (outlook.first_unsealed.ok_or_else(unjoined)?, outlook.dataset.last_sealed());
         // A table without a chunk takes the numbers of its log.

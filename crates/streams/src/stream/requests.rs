@@ -1,5 +1,6 @@
 //! `Erasures`: the erasures of one stream that are not finished, as its directory has them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(super) struct Erasures {
     /// `None` until they were read. Locked while they are written.
     requests: Mutex<Option<Vec<Request>>>,
     pub(super) hindrances: Mutex<Hindrances>,
+    /// Whether the table may have rows again that had left it.
+    may_be_back: AtomicBool,
 }
 
 /// The findings of the last step.
@@ -74,6 +77,7 @@ impl Erasures {
             table: table.to_owned(),
             requests: Mutex::default(),
             hindrances: Mutex::default(),
+            may_be_back: AtomicBool::new(false),
         }
     }
 
@@ -108,9 +112,29 @@ impl Erasures {
         })
     }
 
-    /// Lets the erasures check the table again, because records were sealed a second time.
-    pub(super) fn doubt_table(&self) {
-        locked(&self.requests).iter_mut().flatten().for_each(|request| request.is_checked = false);
+    /// Lets the erasures check the table again, because records will be sealed a second time. Nobody sees it until then.
+    pub(super) fn doubt_table(&self) -> Result<(), Error> {
+        self.change(|all| {
+            for request in all {
+                request.is_checked = false;
+                self.may_be_back.fetch_or(request.is_unchecked(), Ordering::SeqCst);
+            }
+            Ok(())
+        })
+    }
+
+    pub(super) fn note_table_checked(&self) {
+        self.may_be_back.store(false, Ordering::SeqCst);
+    }
+
+    /// It waits for nothing.
+    pub(super) fn expect_table_checked(&self) -> Result<(), Error> {
+        if self.may_be_back.load(Ordering::SeqCst) {
+            return Err(Error::Later(
+                "records were sealed again, and the erased ones are being taken out".to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the records that must get no row again: some by their numbers, in order, and all up to one.

@@ -59,7 +59,7 @@ pub(crate) async fn tend_log(stream: Stream, pace: Arc<Pace>) {
             sleep(pace.log[0]).await;
             if is_short() {
                 step(&stream, &pace.logs, |stream| {
-                    stream.take_trim(&Trim { seen_by_all: true, ..Trim::default() })
+                    stream.take_trim(&Trim { seen_by_all: true, ..Trim::default() });
                 })
                 .await;
             } else {
@@ -120,7 +120,7 @@ async fn seal(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
             Turn::Now => output.sealed.notify_waiters(),
             Turn::After(pause) => drop(timeout(pause.max(pace.seal[0]), output.configured.notified()).await),
             Turn::Soon if output.settings().sealing == Sealing::Elsewhere => {
-                output.configured.notified().await
+                output.configured.notified().await;
             }
             Turn::Soon => {
                 // Nothing tells a sealer that records have become old.

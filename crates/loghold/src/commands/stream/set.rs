@@ -34,6 +34,6 @@ pub(super) fn run(
     print_object(settings.format, &report, || {
         let removed = (report.rows_removed_max > 0)
             .then(|| ("removing", format!("up to {}", counted(report.rows_removed_max, "row"))));
-        report.settings.iter().filter_map(SettingReport::line).chain(removed).collect()
+        report.settings.iter().map(SettingReport::line).chain(removed).collect()
     })
 }

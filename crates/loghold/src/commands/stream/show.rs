@@ -31,8 +31,7 @@ pub(super) fn print_report(
         let consumers = stream.consumers.iter().filter(|consumer| consumer.name != SEALER).map(|consumer| {
             ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
         });
-        let expire = (stream.settings.is_empty() && !stream.expire.is_empty())
-            .then(|| ("expire", stream.expire.join(", ")));
+        let expire = (!stream.expire.is_empty()).then(|| ("expire", stream.expire.join(", ")));
         let erasing = stream.erasing.iter().flat_map(|erasing| {
             erasing
                 .sentences()
@@ -46,7 +45,7 @@ pub(super) fn print_report(
             .chain([("store", stream.store.clone())])
             .chain(stream.id.clone().map(|id| ("id", id)))
             .chain(expire)
-            .chain(stream.settings.iter().filter_map(SettingReport::line))
+            .chain(stream.settings.iter().map(SettingReport::line))
             .chain(erasing.map(|what| ("erasing", what)))
             .chain(consumers)
             .collect()

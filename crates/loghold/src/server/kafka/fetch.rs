@@ -90,7 +90,8 @@ fn read_all(caller: &Caller, fetching: &Fetching) -> Topics<Outcome<Fetched>> {
 
 fn log_of(caller: &Caller, topic: &str, number: i32) -> Outcome<Reader> {
     caller.expect(Scope::Read, Code::TopicAuthorizationFailed)?;
-    caller.partition(topic, number)?.reader().map_err(refusal)
+    let stream = caller.partition(topic, number)?;
+    stream.expect_numbered().and_then(|()| stream.reader()).map_err(refusal)
 }
 
 fn offset_of(id: TransId) -> i64 {

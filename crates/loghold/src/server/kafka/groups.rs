@@ -158,7 +158,7 @@ async fn commit_one(caller: &Caller, group: &str, topic: &str, offset: i64) -> O
     let committed = caller.change(To::Name(topic), CommitGroup { group: group.to_owned(), position }).await;
     match (committed.map_err(|error| of_storage(caller, error))?, position) {
         (true, GroupPosition::Nowhere) => {
-            caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"))
+            caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
         }
         (true, _) => caller
             .broker

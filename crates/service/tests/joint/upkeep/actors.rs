@@ -123,7 +123,10 @@ impl Site {
         let mut upkeep = self.upkeep.clone();
         upkeep.expire.clear();
         keeper.configure(&upkeep);
-        while let Some(pause) = keeper.step().unwrap().next_in {
+        // A table that has had an age notes its time every half hour, for ever.
+        while let Some(pause) =
+            keeper.step().unwrap().next_in.filter(|pause| *pause < Duration::from_mins(30))
+        {
             self.time.advance(pause);
         }
         assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);

@@ -143,6 +143,10 @@ fn a_pin_that_nobody_finishes_is_taken_back_and_upkeep_goes_on() {
         assert_eq!(site.table().shape(), before.shape());
         site.time.advance(Duration::from_mins(5));
     }
+    assert_eq!(site.table().chunks(), before.chunks(), "no row is written again for that");
+    assert_eq!(keeper.erase(&[1]).unwrap().rows, 1);
+    site.time.advance(Duration::from_hours(2));
+    settle(&mut keeper);
     assert_eq!((site.rows(), site.bucket.names("chunks/").len()), (vec![2, 3, 4], 8));
 }
 

@@ -47,7 +47,7 @@ impl Life {
                     panic!("{uid} is {row:?}, and the table has {table:?}")
                 }
                 (Some(number), _) => {
-                    assert_eq!(row.number.get_or_insert(*number), number, "{uid} has another number")
+                    assert_eq!(row.number.get_or_insert(*number), number, "{uid} has another number");
                 }
                 (None, Fate::Leaving) => row.fate = Fate::Erased,
                 (None, _) => {}
