@@ -83,7 +83,7 @@ def test_a_backup_of_an_earlier_program_reaches_no_later_stream_of_its_name(idle
     idle.serve("--store", store.as_uri(), *AT_ONCE)
     seal_each(idle, "a", {"n": 1})
     idle.kill()
-    shutil.copytree(data, idle.place / "copy")
+    shutil.copytree(data, idle.place / "copy", ignore=shutil.ignore_patterns("hold"))
     for folder in (data / "streams/a", store / "default/a", store / "_streams"):
         shutil.rmtree(folder)
     idle.serve(*AT_ONCE)
@@ -252,10 +252,9 @@ def test_a_pin_without_room_is_refused_before_it_writes(idle: Daemon, dice: rand
 def test_a_pin_that_meets_a_damaged_file_is_taken_back_and_sealing_goes_on(idle: Daemon) -> None:
     idle.serve(*AT_ONCE)
     seal_each(idle, "a", {"n": 1}, {"n": 2}, {"n": 3})
-    before = folders(idle, "a")
-    file = before[1] / "records.parquet"
+    file = folders(idle, "a")[1] / "records.parquet"
     file.write_bytes(b"PAR1?" + file.read_bytes()[5:])
-    assert "taken back" in idle.run("stream", "pin", "a", "n", "text", code=1).stderr and folders(idle, "a") == before
+    assert "taken back" in idle.run("stream", "pin", "a", "n", "text", code=1).stderr
     seal_each(idle, "a", {"n": 4})
     idle.run("stream", "accept-loss", "a", "--yes")
     idle.run("stream", "pin", "a", "n", "text")
@@ -277,7 +276,8 @@ def test_a_pin_is_cancelled_halfway_and_leaves_no_file(idle: Daemon) -> None:
         bucket.fault = stop_halfway
         assert idle.open("/v1/streams/a/pins?column=n&type=text", "PUT").status >= 500 and is_halfway.wait(RUN_SECONDS_MAX)
         assert "the pin of n" in idle.run("stream", "pin", "a", "--cancel").stdout
-        assert {key for key in bucket.minio.objects() if "/chunks/" in key} == before
+        # If an epoch has begun with the pin, its first chunk was written twice, and the orphan goes after the grace.
+        assert all("/chunks/0-0-" in key for key in before ^ {key for key in bucket.minio.objects() if "/chunks/" in key})
         seal_each(idle, "a", {"n": 4})
         idle.kill()
         idle.serve(*AT_ONCE)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chunk_store::{ManifestChain, Origin, is_sealer};
 use host::locked;
 use rtrans::{Log, Reader, TransId};
-use sealer::{Continuation, continue_store, first_in_step};
+use sealer::{Continuation, SealedTables, continue_store, first_in_step};
 
 use crate::error::Error;
 use crate::log::renumbering::{Renumbered, Shift};
@@ -122,27 +122,37 @@ impl Stream {
         own.join_table()?;
         let continued = output.without_sealer(|| {
             let (plan, store, log) = output.parts()?;
-            let mut how = Continuation::default();
-            let unproved = match continue_store(&plan, &log, &store, how) {
-                Err(unproved @ sealer::Error::Plan { .. }) => unproved,
-                continued => return Ok(continued?),
-            };
-            // The timelines of a log go with its first file. The records of that file are lost anyway.
-            how.from = damaged_in(&log)?
-                .first()
-                .filter(|ids| *ids.start() == log.first_id())
-                .map(|ids| ids.end().next());
-            Ok::<_, Error>(if how.from.is_some() {
-                continue_store(&plan, &log, &store, how)
-            } else {
-                Err(unproved)
-            }?)
-        })?;
-        let (start, shift) =
-            (continued.first_in_log, Shift([continued.first_in_log, continued.first_in_store]));
-        let joint = Joint { start, shift, sealed: continued.first_in_store.get() - 1, is_new: true };
-        *aligned = Some(self.align(own, continued.is_changed.then_some(joint))?);
+            continue_store(&plan, &log, &store, Continuation::default())
+        });
+        let joint = match continued {
+            Ok(continued) => {
+                continued.is_changed.then(|| Joint::new(continued.first_in_log, continued.first_in_store))
+            }
+            Err(unproved @ sealer::Error::Plan { .. }) => {
+                self.replace_log(own, self.joint_after_damage(own)?.ok_or(unproved)?)?;
+                None
+            }
+            Err(error) => return Err(error.into()),
+        };
+        *aligned = Some(self.align(own, joint)?);
         Ok(())
+    }
+
+    /// The timelines by which a store knows a log go with its only file. All records that it has got since are unsealed.
+    fn joint_after_damage(&self, own: &Own) -> Result<Option<Joint>, Error> {
+        let (log, sealed) =
+            (self.reader()?, SealedTables::of(&own.named.table_store()).look()?.last_sealed());
+        let position = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
+        Ok(match damaged_in(&log)?.as_slice() {
+            [ids]
+                if *ids.start() == log.first_id()
+                    && position <= Some(*ids.end())
+                    && log.gaps()?.is_empty() =>
+            {
+                Some(Joint::new(ids.end().next(), TransId::after(TransId::new(sealed))))
+            }
+            _ => None,
+        })
     }
 
     /// Returns the generation of the log that has the numbers of the table. The caller keeps all others away.
@@ -156,7 +166,9 @@ impl Stream {
                 .erasures
                 .change(|all| all.iter_mut().try_for_each(|one| renumber(one, joint, [&log, &log])))?;
         } else {
-            let replaced = self.replace_log(own, joint).and_then(|()| own.join_table());
+            // The table gets all records first, so that the new log may do without some.
+            let sealed = own.output.seal_now().map_err(Error::from);
+            let replaced = sealed.and_then(|()| self.replace_log(own, joint)).and_then(|()| own.join_table());
             *locked(&named.numbers.failure) = replaced.as_ref().err().map(ToString::to_string);
             replaced?;
         }
@@ -182,10 +194,8 @@ impl Stream {
         Ok(Joint { start, shift, sealed: shift.0[1].get() - 1, is_new: false })
     }
 
-    /// The table gets all records first, so that the new log may do without some.
     fn replace_log(&self, own: &Own, joint: Joint) -> Result<(), Error> {
         let Own { named, output } = own;
-        output.seal_now()?;
         let (old, dir) = (self.log().writer()?, &named.site.dir);
         let after_gaps =
             old.reader().gaps()?.into_iter().map(|(_, last)| last.next()).fold(old.first_id(), TransId::max);

@@ -68,6 +68,7 @@ impl Stream {
             }
         }
         named.decide(|card, now_ms| card.pin(pin.clone(), now_ms))?;
+        output.wake();
         // A sealer with a new plan applies its pins first.
         let sealed = output.seal();
         self.take_back_failed_pins(sealed.as_ref().err());

@@ -70,6 +70,13 @@ pub(super) struct Joint {
     pub(super) is_new: bool,
 }
 
+impl Joint {
+    /// Returns the joint of a log that continues a table from now on, with this record under that number.
+    pub(super) fn new(in_log: TransId, in_table: TransId) -> Joint {
+        Joint { start: in_log, shift: Shift([in_log, in_table]), sealed: in_table.get() - 1, is_new: true }
+    }
+}
+
 impl Erasures {
     pub(super) fn new(dir: &Arc<StreamsDir>, table: &str) -> Erasures {
         Erasures {

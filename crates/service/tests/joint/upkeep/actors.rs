@@ -124,9 +124,7 @@ impl Site {
         upkeep.expire.clear();
         keeper.configure(&upkeep);
         // A table that has had an age notes its time every half hour, for ever.
-        while let Some(pause) =
-            keeper.step().unwrap().next_in.filter(|pause| *pause < Duration::from_mins(30))
-        {
+        while let Some(pause) = keeper.step().unwrap().next_in.filter(|pause| *pause <= 10 * GRACE) {
             self.time.advance(pause);
         }
         assert_eq!(audit(&store, Depth::Digests, &mut |_, _| {}).unwrap().problems, []);
