@@ -26,7 +26,7 @@ def rows(daemon: Daemon, stream: str, name: str = "n") -> dict[int, str | None]:
 
 def in_log(daemon: Daemon, stream: str) -> dict[int, str]:
     lines = map(json.loads, daemon.open(f"/v1/streams/{stream}/records"))
-    return {line["id"]: str(json.loads(line["text"])["n"]) for line in lines if "id" in line}
+    return {line["id"]: str(json.loads(line["text"])["n"]) for line in lines}
 
 
 def test_an_old_copy_of_the_directory_takes_no_decision_back_and_reaches_no_later_stream(idle: Daemon) -> None:

@@ -186,9 +186,11 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     }
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
     let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
-    let (follow, rollback) = blocking(move || Ok(stream.read(&read)?)).await?;
+    let is_named = call.stream.is_some();
+    let begun = blocking(move || Ok((stream.read(&read)?, is_named.then(|| stream.reader()).transpose()?)));
+    let ((follow, rollback), named) = begun.await?;
     tokio::task::spawn_blocking(move || {
-        RecordStream::new(follow, wanted, sender).send(rollback.as_ref(), &running);
+        RecordStream::new(follow, named, wanted, sender).send(rollback.as_ref(), &running);
         drop(place);
     });
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rtrans::{Error, Follow, Record};
+use chunk_store::is_given_up;
+use rtrans::{Error, Follow, Reader, Record, TransId};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
@@ -39,6 +40,8 @@ pub(super) struct Wanted {
 pub(super) struct RecordStream {
     reading: Wanted,
     follow: Follow,
+    /// The log of a named stream. Its readers pass over the damaged records that a person has given up.
+    named: Option<Reader>,
     /// How many records may still be sent.
     left: u64,
     /// What was collected, and not sent yet.
@@ -56,8 +59,13 @@ struct Sent<'a> {
 }
 
 impl RecordStream {
-    pub(super) fn new(follow: Follow, reading: Wanted, to: mpsc::Sender<Bytes>) -> RecordStream {
-        RecordStream { left: reading.records_max, reading, follow, run: Vec::new(), to }
+    pub(super) fn new(
+        follow: Follow,
+        named: Option<Reader>,
+        reading: Wanted,
+        to: mpsc::Sender<Bytes>,
+    ) -> RecordStream {
+        RecordStream { left: reading.records_max, reading, follow, named, run: Vec::new(), to }
     }
 
     /// Sends records until there are no more, the reader disconnects, or the server ends. A rollback of the record
@@ -68,6 +76,7 @@ impl RecordStream {
         }
         let mut looks = 0;
         while self.left > 0 {
+            let first = self.follow.position();
             let next = match self.follow.next_within(Duration::ZERO) {
                 Ok(None) => {
                     let is_listening = self.flush() && running.has_changed().is_ok();
@@ -83,6 +92,7 @@ impl RecordStream {
                 Ok(None) if looks % LOOKS_IN_SILENCE == LOOKS_IN_SILENCE - 1 => self.ping(),
                 Ok(None) => true,
                 Ok(Some(record)) => self.add(&record),
+                Err(Error::Corrupt(_)) if self.has_passed_given_up(first) => true,
                 Err(error) => self.tell(&error) && self.can_continue(&error),
             };
             if !goes_on {
@@ -90,6 +100,13 @@ impl RecordStream {
             }
         }
         self.flush();
+    }
+
+    fn has_passed_given_up(&self, first: Option<TransId>) -> bool {
+        let ids = first
+            .zip(self.follow.position().and_then(TransId::previous))
+            .filter(|(first, last)| first <= last);
+        self.named.as_ref().zip(ids).is_some_and(|(log, (first, last))| is_given_up(log, first..=last))
     }
 
     /// Returns whether the reader can continue after this error. If so, the error is reported only once.
