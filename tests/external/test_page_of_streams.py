@@ -130,7 +130,7 @@ def test_a_condition_names_its_stream_and_the_next_step_and_silence_is_noticed(i
     idle.kill()
     idle.serve()
     send(idle, "clicks", 2)
-    expect(page.locator("#verdict")).to_have_text("All is well: 3 rows in 2 streams")
+    expect(page.locator("#verdict")).to_have_text("All is well: 4 rows in 2 streams")
     # The events still come, but the requests for the streams fail.
     page.route("**/v1/streams?*", lambda route: route.abort())
     expect(page.locator("#verdict")).to_have_text("The daemon does not answer about its streams")

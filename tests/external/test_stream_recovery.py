@@ -143,7 +143,8 @@ def test_no_query_sees_an_erased_row_while_a_lost_table_is_sealed_again(idle: Da
     command = idle.start("stream", "accept-loss", "a", "--yes")
     while command.poll() is None:
         assert "2" not in [row[0] for row in json.load(idle.open("/v1/streams/a/rows")).get("rows", [])]
-    assert command.returncode == 0 and rows(idle, "a") == {1: "1", 3: "3"}
+    assert command.returncode == 0, command.communicate()
+    assert rows(idle, "a") == {1: "1", 3: "3"}
 
 
 def test_the_directory_of_version_2_opens_with_its_cards(idle: Daemon) -> None:
@@ -239,10 +240,13 @@ def test_an_empty_file_stops_no_start_if_the_rest_knows_what_it_had(idle: Daemon
 
 def test_a_pin_without_room_is_refused_before_it_writes(idle: Daemon, dice: random.Random) -> None:
     (idle.place / "data").mkdir()
-    with mounted("-t", "tmpfs", "-o", "size=14m", "tmpfs", idle.place / "data"):
+    with mounted("-t", "tmpfs", "-o", "size=60m", "tmpfs", idle.place / "data"):
         idle.serve(*AT_ONCE)
         idle.post("a", json.dumps([{"n": number, "x": base64.b64encode(dice.randbytes(5000)).decode()} for number in range(1000)]).encode())
+        idle.ask("/v1/streams/a/consumers/keeps-the-log?position=0", method="PUT")
         sealed(idle)
+        # A third of this disk is the reserve, and the table has 5 MB.
+        idle.file("data/filler", bytes(shutil.disk_usage(idle.place / "data").free - (23 << 20)))
         before = folders(idle, "a")
         assert "to spare" in idle.run("stream", "pin", "a", "n", "text", code=7).stderr
         assert folders(idle, "a") == before and send(idle, "b", 1)["first"] == 1

@@ -365,6 +365,11 @@ impl Output {
         Ok(())
     }
 
+    /// Lets the tables and the keeper read the store from its start. What they knew of a store that has lost files is wrong.
+    pub(crate) fn forget_store(&self) {
+        *locked(&self.tables) = None;
+    }
+
     /// Reads what is new in the store.
     pub(crate) fn refresh(&self) -> Result<(), sealer::Error> {
         self.source().expect_current()?;

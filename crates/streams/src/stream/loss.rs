@@ -96,6 +96,7 @@ impl Stream {
             // If this call fails halfway, the keeper's task checks the table.
             output.wake_keeper();
             losses.rows_in_log = output.without_sealer(|| own.mend_store(&losses.store))?;
+            output.forget_store();
             // A mended file may have the name of a damaged one.
             let _checked_by_the_cache = named.site.copies.forget(&named.card().folder(), Duration::MAX);
         }
