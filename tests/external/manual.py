@@ -13,7 +13,7 @@ from stream_daemon import Daemon
 from test_catalog import CHDB
 
 ROOT = pathlib.Path(__file__).parents[2]
-FENCES = re.compile(r"^```(sh|python|sql|rust,no_run)\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.DOTALL | re.MULTILINE)
+FENCES = re.compile(r"^```(sh|nginx|python|sql|rust,no_run)\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.DOTALL | re.MULTILINE)
 NEXT_FENCE = "<<< the next fence >>>"
 
 # A reader who has started a daemon waits until it has printed that it runs, and at the end waits until it has stopped.

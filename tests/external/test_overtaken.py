@@ -27,6 +27,7 @@ CALLS = {
     "DELETE /pins": ("", None),
     "POST /erasures": ("", "[1]"),
     "DELETE /loss": ("", None),
+    "DELETE /pause": ("", None),
     "PUT /consumers/{name}": ("position=2", None),
     "DELETE /consumers/{name}": ("", None),
     "POST /trim": ("before=2&force", None),

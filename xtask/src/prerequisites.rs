@@ -184,6 +184,12 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["kcat"]),
     },
     Prerequisite {
+        what: "nginx",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["nginx", "-v"]),
+        install: Install::Debian(&["nginx"]),
+    },
+    Prerequisite {
         what: "java",
         gate: Gate::External,
         probe: Probe::Succeeds(&["java", "-version"]),
@@ -585,6 +591,7 @@ mod tests {
                 "openssl",
                 "ruby",
                 "kcat",
+                "nginx",
                 "java",
                 "Python 3 with venv",
                 "chromium",

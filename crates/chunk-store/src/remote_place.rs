@@ -33,6 +33,8 @@ const CONFLICTS_MAX: u32 = 5;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(25);
 /// How often a folder is emptied before its objects count as unremovable.
 const SWEEPS_MAX: usize = 3;
+/// A shorter object is read at once.
+const WHOLE_BYTES_MAX: u64 = 4 << 20;
 /// More names than this in one directory are not ours.
 const NAMES_MAX: usize = 10_000_000;
 
@@ -52,7 +54,9 @@ impl fmt::Debug for RemotePlace {
 
 impl RemotePlace {
     pub(crate) fn open(url: &Url, reach: &Reach) -> Result<RemotePlace, Error> {
-        let wrong = |what: &str| Error::plan("store", format!("{url}: {what}"));
+        let mut shown = url.clone();
+        let _has_none = shown.set_password(None);
+        let wrong = |what: &str| Error::plan("store", format!("{shown}: {what}"));
         if !buckets::SCHEMES.contains(&url.scheme()) {
             return Err(wrong("its scheme is none of file, s3, gs, az"));
         }
@@ -244,6 +248,31 @@ impl Place for RemotePlace {
             Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
             Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
         }
+    }
+
+    /// An answer that breaks off is not asked for again, because its pieces were handed over.
+    fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        if bytes_max <= WHOLE_BYTES_MAX {
+            return Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some());
+        }
+        let path = self.path(name);
+        let found = match self.ask(|| bounded(0, self.store.get(&path))) {
+            Ok(found) if found.meta.size > bytes_max => {
+                return Err(Error::damaged(
+                    name,
+                    format!("{} bytes are more than {bytes_max}", found.meta.size),
+                ));
+            }
+            Ok(found) => found,
+            Err(error) => return self.expect_absent(("read", name), &error).map(|()| false),
+        };
+        let mut pieces = found.into_stream();
+        let cut =
+            |error| Error::Store { what: format!("read {name}: {}", Reason::of(&error)), is_transient: true };
+        while let Some(piece) = self.runtime.block_on(bounded(0, pieces.try_next())).map_err(cut)? {
+            take(&piece);
+        }
+        Ok(true)
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {

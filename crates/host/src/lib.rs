@@ -11,7 +11,8 @@
 //! | [`Sendable`], [`send_file`], [`send_parts`] | a file's bytes on their way to a socket, without a copy |
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
-//! | [`tune_allocator`] | how much freed memory the process keeps |
+//! | [`memory_limits`], [`tune_allocator`] | how much memory the process may have, and how much freed memory it keeps |
+//! | [`make_private`] | keeps other users out of a directory |
 //! | [`mount_point`] | where the file system of a path is mounted |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
 //! | [`sim::SimDisk`], [`sim::ManualClock`] | the twins: power cuts, torn writes, failing calls, a clock moved by hand |
@@ -42,7 +43,9 @@ pub use limits::{
     spare_handles, sync_all_tells_failures,
 };
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
+pub use memory::{MemoryLimits, memory_limits};
 pub use mutex::locked;
+pub use private::make_private;
 pub use publish::is_unpublished;
 pub use real::is_of_stranger;
 pub use scheduling::Scheduling;
@@ -63,8 +66,10 @@ mod limits;
 mod lock;
 mod mapped;
 mod media;
+mod memory;
 mod mutex;
 mod paths;
+mod private;
 mod publish;
 mod real;
 mod scheduling;

@@ -13,6 +13,8 @@ use std::time::Duration;
 use hyper::rt::{Sleep, Timer};
 use tokio::time::{Instant, sleep_until};
 
+use crate::places::Seat;
+
 /// A connection without a request for this long is closed.
 pub(crate) const IDLE_MAX: Duration = Duration::from_mins(5);
 
@@ -22,14 +24,15 @@ pub(crate) struct Idle {
     began: Instant,
     /// The last deadline, in nanoseconds after `began`.
     deadline: Arc<AtomicU64>,
+    seat: Seat,
 }
 
 /// Does not wake its task: [`Idle::keep_waking`] does that.
 struct Until(Instant);
 
 impl Idle {
-    pub(crate) fn new() -> Idle {
-        Idle { began: Instant::now(), deadline: Arc::default() }
+    pub(crate) fn new(seat: Seat) -> Idle {
+        Idle { began: Instant::now(), deadline: Arc::default(), seat }
     }
 
     /// Wakes its task, which has to be that of the connection, when a deadline may have come.
@@ -49,6 +52,7 @@ impl Timer for Idle {
     }
 
     fn sleep_until(&self, deadline: std::time::Instant) -> Pin<Box<dyn Sleep>> {
+        self.seat.note_idle(true);
         let after = Instant::from(deadline).duration_since(self.began);
         self.deadline.store(after.as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         Box::pin(Until(deadline.into()))

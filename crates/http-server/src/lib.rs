@@ -6,6 +6,7 @@
 
 mod host;
 mod idle;
+mod places;
 mod server;
 mod socket;
 mod stall;
@@ -13,8 +14,10 @@ mod times;
 mod wakes;
 
 pub use crate::host::{header, is_this_machine, without_port};
+pub use places::{Places, Seat};
 /// The TLS library whose configuration [`Tls`] takes.
 pub use rustls;
 pub use server::{Listener, Server, Tls};
 pub use socket::Socket;
+pub use stall::{Impatient, Patience};
 pub use times::Times;

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,20 +20,24 @@ use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
 use crate::idle::{IDLE_MAX, Idle};
+use crate::places::{Places, Seat};
 use crate::socket::Socket;
-use crate::stall::Impatient;
+use crate::stall::{Impatient, Patience};
 use crate::times::Times;
 use crate::wakes::at_own_wakes;
 
-/// The most connections at the same time, if the process may have enough files. When there are so many, each
-/// ends after its present request, so that idle ones cannot keep others out.
+/// The most connections at the same time, unless the caller wants fewer.
 const CONNECTIONS_MAX: usize = 4096;
+/// When all places are taken, a request that has moved no byte for this long loses its own.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
+/// The longest head of a request, and the most that a connection reads at a time.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How long the TLS handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long responses may continue after the server was told to end.
@@ -49,21 +54,21 @@ pub trait Listener: Send {
     /// A connection.
     type Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
-    /// Waits for the next connection.
+    /// Waits for the next connection, and returns it with the address of its client.
     ///
     /// # Errors
     /// Fails if the client has gone away, or if the process has no room for another connection.
-    fn accept(&self) -> impl Future<Output = io::Result<Self::Socket>> + Send;
+    fn accept(&self) -> impl Future<Output = io::Result<(Self::Socket, Option<IpAddr>)>> + Send;
 }
 
 impl Listener for TcpListener {
     type Socket = Socket;
 
-    async fn accept(&self) -> io::Result<Socket> {
-        let (socket, _) = TcpListener::accept(self).await?;
+    async fn accept(&self) -> io::Result<(Socket, Option<IpAddr>)> {
+        let (socket, peer) = TcpListener::accept(self).await?;
         // Responses are small, and a client may wait for one before it sends its next request.
         let _slower = socket.set_nodelay(true);
-        Ok(Socket::new(socket))
+        Ok((Socket::new(socket), Some(peer.ip().to_canonical())))
     }
 }
 
@@ -71,12 +76,12 @@ impl Listener for TcpListener {
 impl Listener for UnixListener {
     type Socket = UnixStream;
 
-    async fn accept(&self) -> io::Result<UnixStream> {
+    async fn accept(&self) -> io::Result<(UnixStream, Option<IpAddr>)> {
         let own = UnixStream::pair()?.0.peer_cred()?.uid();
         loop {
             let (socket, _) = UnixListener::accept(self).await?;
             if [own, 0].contains(&socket.peer_cred()?.uid()) {
-                return Ok(socket);
+                return Ok((socket, None));
             }
         }
     }
@@ -108,19 +113,26 @@ impl Tls {
 pub struct Server {
     tls: Option<Tls>,
     times: Times,
-    stall_max: Option<Duration>,
+    patience: Patience,
+    connections_max: Option<usize>,
 }
 
 impl Server {
     /// Uses TLS for all connections if there is a certificate.
     pub fn new(tls: Option<Tls>) -> Server {
-        Server { tls, times: Times::default(), stall_max: None }
+        Server { tls, ..Server::default() }
     }
 
-    /// Closes a connection whose client takes no byte of a response for this long.
+    /// Closes a connection whose client takes no byte of a response for too long.
     #[must_use]
-    pub fn with_stall_max(self, stall_max: Duration) -> Server {
-        Server { stall_max: Some(stall_max), ..self }
+    pub fn with_patience(self, patience: Patience) -> Server {
+        Server { patience, ..self }
+    }
+
+    /// Has at most so many connections.
+    #[must_use]
+    pub fn with_connections_max(self, count: usize) -> Server {
+        Server { connections_max: Some(count), ..self }
     }
 
     /// Whether the process reads the bytes of responses, to encrypt them. A [`host::Sendable`] is not for that.
@@ -141,53 +153,61 @@ impl Server {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
+        self.serve_peers(listener, move |request, _| answer(request), stop).await;
+    }
+
+    /// Like [`Server::serve`], and tells `answer` the address of each client.
+    pub async fn serve_peers<L, A, F, B>(&self, listener: L, answer: A, stop: impl Future<Output = ()>)
+    where
+        L: Listener,
+        A: Fn(Request<Incoming>, Option<IpAddr>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
         let mut ending = watch::Sender::new(false);
-        // A quarter of the files, because a process has several servers, and their requests need files too.
-        let room =
-            Arc::new(Semaphore::new(host::spare_handles().saturating_mul(2).clamp(1, CONNECTIONS_MAX)));
-        let mut connections = JoinSet::new();
+        let mut places = Places::new(self.connections_max.unwrap_or(CONNECTIONS_MAX));
         let mut stop = pin!(stop);
         loop {
-            if room.available_permits() == 0 {
-                std::mem::replace(&mut ending, watch::Sender::new(false)).send_replace(true);
-            }
             let next = async {
-                // The semaphore is never closed.
-                let place = Arc::clone(&room).acquire_owned().await.ok();
-                (listener.accept().await, place)
+                let accepted = listener.accept().await;
+                while !places.make_room(SILENCE_MIN) {
+                    // All of them are busy, so each ends after its present request.
+                    std::mem::replace(&mut ending, watch::Sender::new(false)).send_replace(true);
+                    tokio::time::sleep(PAUSE / 10).await;
+                }
+                accepted
             };
-            let (accepted, place) = tokio::select! {
+            let accepted = tokio::select! {
                 () = &mut stop => break,
                 next = next => next,
             };
-            match accepted {
-                Ok(socket) => {
-                    let (Server { tls, times, stall_max }, answer) = (self.clone(), answer.clone());
-                    let socket = Impatient::new(socket, stall_max);
-                    let ending = ending.subscribe();
-                    connections.spawn(async move {
-                        if let Some(tls) = tls {
-                            // A client without TLS, or with too slow a handshake, is disconnected.
-                            let handshake = TlsAcceptor::from(tls.0.load_full()).accept(socket);
-                            if let Ok(Ok(socket)) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await {
-                                talk(socket, answer, times, ending).await;
-                            }
-                        } else {
-                            talk(socket, answer, times, ending).await;
-                        }
-                        drop(place);
-                    });
-                }
+            let Ok((socket, peer)) = accepted else {
                 // The client went away, or no file handle is left.
-                Err(_) => tokio::time::sleep(PAUSE).await,
-            }
-            while connections.try_join_next().is_some() {}
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            };
+            let (Server { tls, times, patience, .. }, answer, seat) =
+                (self.clone(), answer.clone(), Seat::default());
+            seat.note_idle(true);
+            let (socket, ending) = (Impatient::new(socket, seat.clone(), patience), ending.subscribe());
+            let answer = move |request| answer(request, peer);
+            places.spawn(seat.clone(), async move {
+                if let Some(tls) = tls {
+                    // A client without TLS, or with too slow a handshake, is disconnected.
+                    if let Ok(Ok(socket)) =
+                        tokio::time::timeout(HANDSHAKE_MAX, tls.acceptor().accept(socket)).await
+                    {
+                        talk(socket, answer, (times, seat), ending).await;
+                    }
+                } else {
+                    talk(socket, answer, (times, seat), ending).await;
+                }
+            });
         }
         drop(listener);
         ending.send_replace(true);
-        let all = async { while connections.join_next().await.is_some() {} };
         // Clients that read more slowly are disconnected, and can ask again.
-        let _cut_off = tokio::time::timeout(DRAIN_MAX, all).await;
+        let _cut_off = tokio::time::timeout(DRAIN_MAX, places.until_empty()).await;
     }
 }
 
@@ -195,14 +215,14 @@ impl Server {
 async fn talk<A, F, B>(
     mut socket: impl AsyncRead + AsyncWrite + Unpin + Send,
     answer: A,
-    times: Times,
+    (times, seat): (Times, Seat),
     mut ending: watch::Receiver<bool>,
 ) where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    if answer_all(&mut socket, answer, times, &mut ending).await {
+    if answer_all(&mut socket, answer, (times, seat), &mut ending).await {
         // A socket that is closed with unread bytes resets the connection. A client that is still sending a refused
         // request would then see a broken pipe, and not the refusal.
         let rest = async { copy(&mut socket, &mut sink()).await };
@@ -217,7 +237,7 @@ async fn talk<A, F, B>(
 async fn answer_all<A, F, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send,
     answer: A,
-    times: Times,
+    (times, seat): (Times, Seat),
     ending: &mut watch::Receiver<bool>,
 ) -> bool
 where
@@ -228,16 +248,19 @@ where
     let asked = Notify::new();
     let service = service_fn(|request| {
         asked.notify_one();
+        seat.note_idle(false);
         let (began, times) = (Instant::now(), &times);
         answer(request).map(move |answer| {
             times.note(began.elapsed());
             Ok::<_, Infallible>(answer)
         })
     });
-    let idle = Idle::new();
+    let idle = Idle::new(seat.clone());
     let connection = http1::Builder::new()
         .timer(idle.clone())
         .header_read_timeout(IDLE_MAX)
+        .max_header_size(HEAD_BYTES_MAX)
+        .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let mut connection = pin!(connection);
     let may_end = pin!(async {
@@ -265,13 +288,29 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+    use crate::stall::HEAD_MAX;
+
+    async fn watched_talk<F: Future<Output = Response<String>> + Send + 'static>(
+        socket: tokio::io::DuplexStream,
+        answer: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+        ending: watch::Receiver<bool>,
+    ) {
+        let seat = Seat::default();
+        talk(
+            Impatient::new(socket, seat.clone(), Patience::default()),
+            answer,
+            (Times::default(), seat),
+            ending,
+        )
+        .await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_ends_when_it_has_been_idle_for_long_since_its_last_request() {
         let (mut client, socket) = tokio::io::duplex(4096);
         let (_sender, ending) = watch::channel(false);
         let answer = |_| async { Response::new("well".to_owned()) };
-        let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+        let talking = tokio::spawn(watched_talk(socket, answer, ending));
         for _ in 0..3 {
             tokio::task::yield_now().await;
             tokio::time::advance(IDLE_MAX * 2 / 3).await;
@@ -284,12 +323,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_time_of_a_long_answer_is_not_idle_but_that_of_an_unfinished_request_is() {
+    async fn a_long_answer_has_all_the_time_and_the_head_of_a_request_ten_seconds() {
         for is_ending in [false, true] {
             let (mut client, socket) = tokio::io::duplex(4096);
             let (_sender, ending) = watch::channel(is_ending);
             let answer = |_| tokio::time::sleep(IDLE_MAX * 5 / 2).map(|()| Response::new("well".to_owned()));
-            let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+            let talking = tokio::spawn(watched_talk(socket, answer, ending));
             if !is_ending {
                 client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
                 assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
@@ -297,7 +336,7 @@ mod tests {
             let began = Instant::now();
             client.write_all(b"GET / HT").await.unwrap();
             tokio::time::timeout(2 * IDLE_MAX, talking).await.unwrap().unwrap();
-            assert_eq!(began.elapsed().as_secs(), IDLE_MAX.as_secs(), "{is_ending}");
+            assert_eq!(began.elapsed().as_secs(), HEAD_MAX.as_secs(), "{is_ending}");
         }
     }
 
@@ -306,7 +345,7 @@ mod tests {
         let (mut client, socket) = tokio::io::duplex(4096);
         let (_sender, ending) = watch::channel(true);
         let answer = |_| async { Response::new("well".to_owned()) };
-        let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+        let talking = tokio::spawn(watched_talk(socket, answer, ending));
         tokio::task::yield_now().await;
         client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
         let mut got = String::new();
@@ -323,7 +362,7 @@ mod tests {
             let (mut client, socket) = tokio::io::duplex(4096);
             let (_sender, ending) = watch::channel(false);
             let answer = |_| async { Response::new("not wanted".to_owned()) };
-            let talking = tokio::spawn(talk(socket, answer, Times::default(), ending));
+            let talking = tokio::spawn(watched_talk(socket, answer, ending));
             client.write_all(head.as_bytes()).await.unwrap();
             client.write_all(&vec![b'a'; 1_000_000]).await.unwrap();
             let (mut got, began) = (String::new(), Instant::now());

@@ -256,6 +256,11 @@ impl BatchWriter {
         true
     }
 
+    /// Returns how many bytes it has.
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Returns whether it has no record.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()

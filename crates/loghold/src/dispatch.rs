@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
         Command::Top { interval, watched } => status::top::run(interval, &watched, settings),
         Command::Serve(arguments) => server::run(&arguments),
         Command::Config(command) => config::show(&command, &settings),
-        Command::Debug(DebugCommand::Bundle) => debug::bundle(settings),
+        Command::Debug(DebugCommand::Bundle(watched)) => debug::bundle(&watched, settings),
         Command::Demo(arguments) => demo::run(&arguments, &settings),
         Command::Completions { shell } => man::completions(shell),
         Command::Man { command } => man::run(&command),

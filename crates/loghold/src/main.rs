@@ -35,7 +35,10 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Outcome<ExitCode> {
-    let arguments = config::completed(&args::command().get_matches())?.0;
+    let arguments = config::completed(
+        &args::command().try_get_matches().unwrap_or_else(|error| output::end_with_usage(&error)),
+    )?
+    .0;
     output::use_colors(arguments.global.color);
     logs::show(&arguments.global);
     dispatch::run(arguments)

@@ -105,7 +105,7 @@ pub use read::consumer::{Consumer, ConsumerStatus};
 pub use read::follow::{Follow, FollowStop};
 pub use read::reader::{Moment, Reader};
 pub use read::scan::{Batches, Scan, ScanRev};
-pub use record::{IntoRecords, Record, RecordBatch, RecordRef, Records};
+pub use record::{IntoRecords, Peeked, Record, RecordBatch, RecordRef, Records};
 pub use recovery::{Clamped, Recovery, Torn};
 pub use ticket::Ticket;
 pub use timelines::Likeness;

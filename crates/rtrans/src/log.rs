@@ -277,6 +277,11 @@ impl Log {
         self.inner.commit.rest()
     }
 
+    /// Gives back the memory that is kept for the next appends. That can be some megabytes, which matters with many logs.
+    pub fn free_buffers(&self) {
+        self.inner.commit.free_buffers();
+    }
+
     /// Returns the reader, which can be cloned. It ends with the log: use [`Reader::open`] to read a log that is closed
     /// or has failed.
     pub fn reader(&self) -> &Reader {

@@ -68,6 +68,16 @@ pub struct RecordBatch {
     pub(crate) start: usize,
 }
 
+/// What [`Reader::peek`](crate::Reader::peek) tells of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Peeked {
+    /// The number of its bytes.
+    pub len: usize,
+    /// When it was appended. `None` in format 1.
+    pub appended_at: Option<SystemTime>,
+}
+
 /// A record inside a [`RecordBatch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {

@@ -17,7 +17,7 @@ use crate::options::{Level, Threads};
 use crate::ownership::Ownership;
 use crate::parameters::Parameters;
 use crate::positions;
-use crate::record::{RUN_BYTES, Record, RecordBatch, Selected};
+use crate::record::{Peeked, RUN_BYTES, Record, RecordBatch, Selected};
 use crate::recovery::{Clamped, Recovery};
 use crate::tail_page::Tail;
 use crate::timelines::PublishedTimelines;
@@ -399,6 +399,14 @@ impl Segments {
         match self {
             Segments::Format1(one) => one.read(id),
             Segments::Format2(two) => two.read(id),
+        }
+    }
+
+    /// `None` if only a read can tell.
+    pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
+        match self {
+            Segments::Format1(_) => None,
+            Segments::Format2(two) => two.peek(id),
         }
     }
 

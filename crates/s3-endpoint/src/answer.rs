@@ -75,6 +75,8 @@ impl Refusal {
         "RequestTimeTooSkewed",
         "the request was signed too long ago, or one of the two clocks is wrong",
     );
+    pub(crate) const NOT_FOR_KEY: Refusal =
+        Refusal::new(403, "AccessDenied", "this key reads only the folders of some tables");
     pub(crate) const NO_SUCH_KEY: Refusal =
         Refusal::new(403, "InvalidAccessKeyId", "there is no such access key here");
     pub(crate) const OTHER_SIGNATURE: Refusal = Refusal::new(

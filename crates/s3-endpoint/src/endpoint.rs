@@ -19,7 +19,8 @@ use tokio::net::TcpListener;
 
 use crate::answer::{Answer, Answers, Body, Refusal, xml};
 use crate::bucket::Bucket;
-use crate::keys::Keys;
+use crate::keys::{Keys, Proxy};
+use crate::request::Call;
 use crate::{listing, other_service, request};
 
 /// A request with this header wants an object that is encrypted with the client's own key.
@@ -28,11 +29,17 @@ const CUSTOMER_KEY: HeaderName = HeaderName::from_static("x-amz-server-side-encr
 /// Answers requests whose path begins with a certain word, which is not the name of a bucket.
 pub type Route = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
 
+/// Takes an access key, a bucket, and the key of an object or the prefix of a list, and returns whether the first may read
+/// that. Without the last one, it is asked whether the bucket may be seen at all.
+pub type Gate = Arc<dyn Fn(&str, &str, Option<&str>) -> bool + Send + Sync>;
+
 /// Serves buckets at an address. Cloning is cheap.
 #[derive(Clone)]
 pub struct Endpoint {
     buckets: Arc<BTreeMap<String, Bucket>>,
     keys: Option<Keys>,
+    gate: Option<Gate>,
+    proxy: Option<Proxy>,
     server: Server,
     clock: Clock,
     requests: Arc<AtomicU64>,
@@ -47,7 +54,18 @@ impl Endpoint {
         let buckets: BTreeMap<String, Bucket> = buckets.into_iter().collect();
         let (answers, buckets) = (Answers::of(buckets.keys()), Arc::new(buckets));
         let (server, clock, requests) = (Server::default(), Clock::system(), Arc::default());
-        Endpoint { buckets, keys: None, server, clock, requests, route: None, answers, refuses_own: false }
+        Endpoint {
+            buckets,
+            keys: None,
+            gate: None,
+            proxy: None,
+            server,
+            clock,
+            requests,
+            route: None,
+            answers,
+            refuses_own: false,
+        }
     }
 
     /// Only answers requests that are signed with one of these keys, under any host name that leads here.
@@ -55,6 +73,18 @@ impl Endpoint {
     #[must_use]
     pub fn with_keys(self, keys: Keys) -> Endpoint {
         Endpoint { keys: Some(keys), ..self }
+    }
+
+    /// Asks a gate what each key may read.
+    #[must_use]
+    pub fn with_gate(self, gate: Gate) -> Endpoint {
+        Endpoint { gate: Some(gate), ..self }
+    }
+
+    /// Also takes requests that were signed for the address of a proxy.
+    #[must_use]
+    pub fn behind(self, proxy: Proxy) -> Endpoint {
+        Endpoint { proxy: Some(proxy), ..self }
     }
 
     /// Leaves requests for `/first/...` to `route`, which has to check [`Keys`] itself.
@@ -141,9 +171,12 @@ impl Endpoint {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return Err(Refusal::READ_ONLY);
         }
-        if let Some(keys) = &self.keys {
-            keys.check(request, DateTime::from(self.clock.wall()))?;
-        }
+        let check =
+            |keys: &Keys| keys.signer(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()));
+        let signer = self.keys.as_ref().map(check).transpose()?;
+        let may_read = |bucket: &str, path: Option<&str>| {
+            self.gate.as_ref().zip(signer.as_ref()).is_none_or(|(gate, key)| gate(key, bucket, path))
+        };
         if request.headers().contains_key(CUSTOMER_KEY) {
             return Err(Refusal::CUSTOMER_KEY);
         }
@@ -151,13 +184,21 @@ impl Endpoint {
         let is_bucket = |name: &str| self.buckets.contains_key(name);
         let Some((name, call)) = request::read(request.method(), request.uri(), host, is_bucket)? else {
             let prefix = request::bucket_prefix(request.uri())?;
-            let listed = self
-                .buckets
-                .iter()
-                .filter(|(name, bucket)| !bucket.is_for_others() && name.starts_with(&prefix));
+            let listed = self.buckets.iter().filter(|(name, bucket)| {
+                !bucket.is_for_others() && name.starts_with(&prefix) && may_read(name, None)
+            });
             return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
         };
         let bucket = self.buckets.get(&name).ok_or(Refusal::NOT_SERVED)?;
+        let path = match &call {
+            Call::List(list) => Some(list.prefix.as_str()),
+            Call::Object(object) => Some(object.key.as_str()),
+            Call::Head | Call::Location | Call::Versioning => None,
+        };
+        if !may_read(&name, path) {
+            self.answers.note(&name, Refusal::NOT_FOR_KEY.status);
+            return Err(Refusal::NOT_FOR_KEY);
+        }
         let answer = bucket.answer(&name, call, request.headers(), self.server.has_tls()).await;
         let status = answer.as_ref().map_or_else(|refusal| refusal.status, |answer| answer.status().as_u16());
         self.answers.note(&name, status);

@@ -74,15 +74,35 @@ impl Keys {
         Some((key.clone(), secret.clone()))
     }
 
-    /// Checks that a request was signed with one of the keys, and not long ago.
-    pub(crate) fn check<B>(&self, request: &Request<B>, now: DateTime<Utc>) -> Result<(), Refusal> {
+    /// Checks that a request was signed with one of the keys, and not long ago. Returns that key. The client may have signed it
+    /// for the address of a proxy.
+    pub(crate) fn signer<B>(
+        &self,
+        request: &Request<B>,
+        proxy: Option<&Proxy>,
+        now: DateTime<Utc>,
+    ) -> Result<String, Refusal> {
+        match self.signer_at(request, None, now) {
+            Err(refusal) if refusal == Refusal::OTHER_SIGNATURE && proxy.is_some() => {
+                self.signer_at(request, proxy, now)
+            }
+            checked => checked,
+        }
+    }
+
+    fn signer_at<B>(
+        &self,
+        request: &Request<B>,
+        proxy: Option<&Proxy>,
+        now: DateTime<Utc>,
+    ) -> Result<String, Refusal> {
         let query = pairs(request.uri().query().unwrap_or_default())?;
         let signature = match request.headers().get(AUTHORIZATION).map(|header| header.to_str()) {
             Some(Ok(header)) => Signature::of_header(header, request.headers()),
             Some(Err(_)) => None,
             None if value_of(&query, "X-Amz-Signature").is_some() => Signature::of_query(&query),
             None if value_of(&query, "Signature").is_some() => {
-                return self.check_old(request, &query, now);
+                return self.check_old(request, (&query, proxy), now);
             }
             None => return Err(Refusal::NO_SIGNATURE),
         };
@@ -97,19 +117,20 @@ impl Keys {
         }
         let secrets = self.0.load();
         let secret = secrets.get(signature.key).ok_or(Refusal::NO_SUCH_KEY)?;
-        let text = signature.text(request, &query).ok_or(Refusal::BAD_SIGNATURE)?;
+        let text = signature.text(request, &query, proxy).ok_or(Refusal::BAD_SIGNATURE)?;
         let made = hex::decode(signature.made).map_err(|_| Refusal::BAD_SIGNATURE)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, &signature.signing_key(secret));
-        hmac::verify(&signing, text.as_bytes(), &made).map_err(|_| Refusal::OTHER_SIGNATURE)
+        hmac::verify(&signing, text.as_bytes(), &made).map_err(|_| Refusal::OTHER_SIGNATURE)?;
+        Ok(signature.key.to_owned())
     }
 
-    /// Like `check`, for a URL with a signature of version 2.
+    /// Like `signer_at`, for a URL with a signature of version 2.
     fn check_old<B>(
         &self,
         request: &Request<B>,
-        query: &[(String, String)],
+        (query, proxy): (&[(String, String)], Option<&Proxy>),
         now: DateTime<Utc>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<String, Refusal> {
         let value = |name: &str| value_of(query, name).ok_or(Refusal::BAD_SIGNATURE);
         let expires = value("Expires")?;
         let end: i64 = expires.parse().map_err(|_| Refusal::BAD_SIGNATURE)?;
@@ -127,15 +148,30 @@ impl Keys {
         asked.sort_unstable();
         let asked = if asked.is_empty() { String::new() } else { format!("?{}", asked.join("&")) };
         let signing = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
-        let path = request.uri().path();
+        let path = Proxy::path_of(proxy, request);
         // The bucket may be part of the host name.
         let host = header(request.headers(), HOST).unwrap_or_default();
-        let resources = [path.to_owned(), format!("/{}{path}", host.split('.').next().unwrap_or_default())];
+        let resources = [path.clone(), format!("/{}{path}", host.split('.').next().unwrap_or_default())];
         let is_signed = resources.iter().any(|resource| {
             let text = format!("{}\n\n\n{expires}\n{resource}{asked}", request.method());
             hmac::verify(&signing, text.as_bytes(), &made).is_ok()
         });
-        if is_signed { Ok(()) } else { Err(Refusal::OTHER_SIGNATURE) }
+        if is_signed { value("AWSAccessKeyId").map(str::to_owned) } else { Err(Refusal::OTHER_SIGNATURE) }
+    }
+}
+
+/// The address at which clients reach the endpoint through a proxy.
+#[derive(Clone, Debug)]
+pub struct Proxy {
+    /// With its port, unless that is the default.
+    pub host: String,
+    /// What the proxy removes from the start of each path, without a slash at its end.
+    pub prefix: String,
+}
+
+impl Proxy {
+    fn path_of<B>(proxy: Option<&Proxy>, request: &Request<B>) -> String {
+        [proxy.map_or("", |proxy| &proxy.prefix), request.uri().path()].concat()
     }
 }
 
@@ -190,13 +226,19 @@ impl<'a> Signature<'a> {
     }
 
     /// Returns the text that was signed.
-    fn text<B>(&self, request: &Request<B>, query: &[(String, String)]) -> Option<String> {
+    fn text<B>(
+        &self,
+        request: &Request<B>,
+        query: &[(String, String)],
+        proxy: Option<&Proxy>,
+    ) -> Option<String> {
         // The host decides which bucket is meant, so it has to be signed.
         if !self.headers.split(';').any(|name| name == "host") {
             return None;
         }
         let encoded = |text: &str, plain| utf8_percent_encode(text, plain).to_string();
-        let path = percent_decode_str(request.uri().path()).decode_utf8().ok()?;
+        let path = Proxy::path_of(proxy, request);
+        let path = percent_decode_str(&path).decode_utf8().ok()?;
         let mut query: Vec<(String, String)> = query
             .iter()
             .filter(|(name, _)| name != "X-Amz-Signature")
@@ -205,6 +247,9 @@ impl<'a> Signature<'a> {
         query.sort_unstable();
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let headers = self.headers.split(';').map(|name| {
+            if let Some(proxy) = proxy.filter(|_| name == "host") {
+                return Some(format!("host:{}\n", proxy.host));
+            }
             let values = request.headers().get_all(name).iter().map(|value| value.to_str().ok());
             let values = values.collect::<Option<Vec<&str>>>()?.join(",");
             Some(format!("{name}:{}\n", values.split_whitespace().collect::<Vec<_>>().join(" ")))
@@ -246,6 +291,12 @@ mod tests {
 
     fn keys(secret: &str) -> Keys {
         Keys::new([("AKIAIOSFODNN7EXAMPLE".to_owned(), secret.to_owned())])
+    }
+
+    impl Keys {
+        fn check(&self, request: &Request<()>, now: DateTime<Utc>) -> Result<(), Refusal> {
+            self.signer(request, None, now).map(|key| assert_eq!(key, "AKIAIOSFODNN7EXAMPLE"))
+        }
     }
 
     fn at(text: &str) -> DateTime<Utc> {

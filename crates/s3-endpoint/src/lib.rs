@@ -34,8 +34,8 @@ mod request;
 
 pub use answer::{Answers, Body, whole};
 pub use bucket::{Bucket, LISTS};
-pub use endpoint::{Endpoint, Route};
-pub use keys::Keys;
+pub use endpoint::{Endpoint, Gate, Route};
+pub use keys::{Keys, Proxy};
 pub use lister::{Lister, Walk, Walked, WholeFolder, is_token_of_a_walk};
 pub use page_files::Room;
 pub use pages::Others;

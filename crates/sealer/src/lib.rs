@@ -76,7 +76,7 @@ mod values;
 /// The types of other crates that occur in this one's signatures.
 pub use {
     arrow_schema::TimeUnit,
-    bytes,
+    budget, bytes,
     chunk_store::{Copies, Dated, Reach},
     host::{Clock, Disk},
     rtrans, serde_json,
@@ -87,6 +87,7 @@ pub use chunk_store::{
     Store, compare_log, is_sealer, object_store,
 };
 pub use files::scratch::Scratch;
+pub use files::work::WorkGuard;
 pub use iceberg::dataset::{Dataset, SealedTables};
 pub use iceberg::footers::{Footers, ReadFooters};
 pub use iceberg::static_files::{IcebergFiles, write_iceberg};

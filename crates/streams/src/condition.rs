@@ -23,6 +23,8 @@ pub enum Concern {
     RecordsRejected,
     /// The tables cannot be loaded, or their store cannot be read.
     TableFailing,
+    /// The process has died twice in the work on a table, so that work has stopped.
+    TablePaused,
     /// A named stream cannot be opened, so it takes no records and its table cannot be loaded.
     StreamUnreadable,
     /// Files of sealed chunks are not in the store, or are damaged.

@@ -15,6 +15,7 @@ struct Crate {
 
 const CRATES: &[Crate] = &[
     Crate { name: "host", uses: &[], uses_in_tests: &[] },
+    Crate { name: "budget", uses: &[], uses_in_tests: &[] },
     Crate { name: "connections", uses: &[], uses_in_tests: &[] },
     Crate { name: "buckets", uses: &["connections"], uses_in_tests: &[] },
     Crate {
@@ -31,7 +32,11 @@ const CRATES: &[Crate] = &[
     Crate { name: "object-cache", uses: &["buckets", "host"], uses_in_tests: &[] },
     Crate { name: "http-server", uses: &["host"], uses_in_tests: &[] },
     Crate { name: "s3-endpoint", uses: &["buckets", "host", "http-server"], uses_in_tests: &[] },
-    Crate { name: "sealer", uses: &["chunk-store", "host", "quantity", "rtrans"], uses_in_tests: &[] },
+    Crate {
+        name: "sealer",
+        uses: &["budget", "chunk-store", "host", "quantity", "rtrans"],
+        uses_in_tests: &[],
+    },
     Crate {
         name: "service",
         uses: &["chunk-store", "data-manager", "fleet", "host", "quantity", "rtrans"],
@@ -39,7 +44,7 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "streams",
-        uses: &["buckets", "chunk-store", "host", "quantity", "rtrans", "sealer"],
+        uses: &["buckets", "budget", "chunk-store", "host", "quantity", "rtrans", "sealer"],
         uses_in_tests: &[],
     },
     Crate { name: "origin", uses: &[], uses_in_tests: &[] },
@@ -63,6 +68,7 @@ const CRATES: &[Crate] = &[
         name: "loghold",
         uses: &[
             "buckets",
+            "budget",
             "chunk-store",
             "data-manager",
             "demo",

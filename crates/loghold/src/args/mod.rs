@@ -224,7 +224,7 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum DebugCommand {
     /// Print the settings, the state and details of the machine as one JSON document, without secrets
-    Bundle,
+    Bundle(stream::WatchedArguments),
 }
 
 #[derive(Debug, Args)]

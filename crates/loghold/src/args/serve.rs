@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use budget::Budget;
 use clap::{ArgGroup, Args, Subcommand, ValueHint};
-use quantity::{parse_age, parse_bytes, parse_duration};
+use quantity::{parse_age, parse_bytes, parse_duration, show_bytes};
 use url::Url;
 
 use crate::args::GlobalArguments;
@@ -119,6 +120,11 @@ pub(crate) struct ServeArguments {
     /// Make at most this many streams [default: 1000]
     #[arg(help_heading = ADVANCED, long, value_name = "COUNT")]
     pub(crate) streams_max: Option<usize>,
+    #[arg(
+        help = "Take at most this much memory, such as 2GiB; work beyond that waits [default: 3/4 of the container's or service's limit, or half of the machine's]"
+    )]
+    #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
+    pub(crate) memory: Option<u64>,
     /// Read more settings from this TOML file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
@@ -128,13 +134,16 @@ pub(crate) struct ServeArguments {
     /// The address for engines; port 0 chooses a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", env = "LOGHOLD_S3", value_parser = parse_address)]
     pub(crate) s3: SocketAddr,
+    /// Tell engines to read files at this URL, which a proxy passes on to --s3 [default: the address that they have asked]
+    #[arg(help_heading = ADVANCED, long, value_name = "URL", env = "LOGHOLD_S3_ADVERTISED", value_parser = parse_advertised_url)]
+    pub(crate) s3_advertised: Option<Url>,
     /// The endpoint of the buckets, whatever the variables say [default: that of the environment]
     #[arg(help_heading = ADVANCED)]
     #[arg(long, value_name = "URL", env = "LOGHOLD_SOURCE", value_parser = parse_endpoint)]
     pub(crate) source: Option<Url>,
     #[arg(help_heading = ACCESS)]
     #[arg(
-        help = "File of accepted credentials, one ACCESS_KEY:SECRET per line [default: any client on this machine]"
+        help = "File of accepted credentials, one ACCESS_KEY:SECRET per line; name=NAME and read=STREAMS may follow [default: any client on this machine]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_KEYS")]
     pub(crate) keys: Option<PathBuf>,
@@ -145,7 +154,7 @@ pub(crate) struct ServeArguments {
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS)]
     #[arg(
-        help = "Require a token of this file at --http and at --kafka; scopes may follow it: append, read, administer [default: any client on this machine may connect]"
+        help = "Require a token of this file at --http and at --kafka; name=NAME and scopes may follow it: append, read, administer, monitor, or one for some streams, such as append=orders* [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
@@ -242,6 +251,22 @@ pub(crate) fn parse_advertised(text: &str) -> Result<Advertised, String> {
     advertised.ok_or_else(|| {
         "it is an address that clients can connect to, such as loghold.example.com:9092".to_owned()
     })
+}
+
+pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
+    let is_plain = |url: &Url| {
+        url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
+    let url = parse_endpoint(text).ok().filter(is_plain);
+    url.ok_or_else(|| "it is a URL that engines can reach, such as https://example.com/lake".to_owned())
+}
+
+pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
+    let too_little = || format!("the daemon needs {} at least", show_bytes(Budget::BYTES_MIN));
+    Some(parse_bytes(text)?).filter(|bytes| *bytes >= Budget::BYTES_MIN).ok_or_else(too_little)
 }
 
 /// A bucket: what engines call it, and where it is.

@@ -226,6 +226,13 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
+    /// Let a table work again that was paused because the daemon had died twice in its work
+    Resume {
+        #[command(flatten)]
+        stream: NamedStream,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
     /// Remove a consumer, so that the log stops keeping records for it
     RmConsumer {
         #[command(flatten)]

@@ -3,12 +3,14 @@
 
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
-use crate::operations::bundle::Gathering;
+use crate::args::stream::WatchedArguments;
+use crate::commands::status::seen::Asked;
 use crate::operations::context::Context;
 use crate::process::exit::{Exit, Outcome};
 use crate::terminal::output::print_object;
 
-pub(crate) fn bundle(settings: Settings) -> Outcome<Exit> {
-    let bundle = Context::new(settings).access(Context::look)?.ask(&Gathering)?;
+pub(crate) fn bundle(watched: &WatchedArguments, settings: Settings) -> Outcome<Exit> {
+    let context = Context::new(settings);
+    let bundle = Asked::of(watched, &context)?.gather(&context)?;
     print_object(OutputFormat::Json, &bundle, Vec::new)
 }

@@ -17,7 +17,8 @@ use toml::Table;
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
-    ConfigCommand, ServeArguments, parse_address, parse_advertised, parse_bucket, parse_endpoint, parse_kafka,
+    ConfigCommand, ServeArguments, parse_address, parse_advertised, parse_advertised_url, parse_bucket,
+    parse_endpoint, parse_kafka, parse_memory,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::file::{
@@ -117,6 +118,8 @@ fn complete(
     over.one("kafka-advertised", &mut serve.kafka_advertised, file.kafka_advertised, parse_advertised)?;
     over.one("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
+    over.one("memory", &mut serve.memory, file.memory, parse_memory)?;
+    over.one("s3-advertised", &mut serve.s3_advertised, file.s3_advertised, parse_advertised_url)?;
     over.all("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;
     over.one("s3", &mut serve.s3, file.s3, parse_address)?;
     over.one("source", &mut serve.source, file.source, parse_endpoint)?;

@@ -35,6 +35,9 @@ pub(crate) fn show(ConfigCommand::Show { origin, serve }: &ConfigCommand, own: &
     let mut settings =
         options_of_serve(&given).map(|given| settings(given, &config, &file)).unwrap_or_default();
     add_those_of_streams(&mut settings);
+    for setting in &mut settings {
+        setting.value = setting.value.split(' ').map(without_secrets).collect::<Vec<_>>().join(" ");
+    }
     let columns = if *origin { 3 } else { 2 };
     print_rows(own.format, HEADINGS.get(..columns).unwrap_or_default(), &settings, |setting| {
         let cells = [&setting.name, &setting.value, &setting.origin];
@@ -54,7 +57,7 @@ fn add_those_of_streams(settings: &mut Vec<Setting>) {
         if settings.iter().all(|setting| setting.name != name) {
             settings.push(Setting {
                 name: name.to_owned(),
-                value: without_secrets(value),
+                value: value.to_owned(),
                 origin: origin.to_owned(),
             });
         }

@@ -17,6 +17,7 @@ impl From<Condition> for Trouble {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "it is a table with a row for each condition")]
 fn general_advice(concern: Concern) -> (&'static str, &'static str) {
     match concern {
         Concern::LogAway => {
@@ -27,7 +28,7 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
         }
         Concern::LogFull => (
             "log_full",
-            "Make room on the disk. No acknowledged record is lost, and appends then work again.",
+            "Make room on the disk, for example with `loghold stream set NAME expire=SIZE keep=SIZE` or `loghold stream rm NAME`. No acknowledged record is lost, and appends then work again.",
         ),
         Concern::LogNotTrimmed => {
             ("log_not_trimmed", "Remove the cause, such as another process that writes the log.")
@@ -56,6 +57,9 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "table_failing",
             "`loghold store check URL` names what the store lacks, and `loghold seal --why` says whether the log fits it.",
         ),
+        Concern::TablePaused => {
+            ("table_paused", "Give the daemon more memory, and run `loghold stream resume`.")
+        }
         Concern::StreamUnreadable => (
             "table_failing",
             r#"A damaged or missing `stream.json` is taken from the store as soon as that answers. If the store has none either, write `{"name":"NAME","pins":[]}` into it, with the name of the stream. For that and any other cause, restart the daemon."#,
@@ -107,6 +111,9 @@ fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Op
                 "Check that the store answers. If it has lost files, or a record is damaged, {give_up} mends what it can, and gives up the rest."
             )
         }
+        Concern::TablePaused => format!(
+            "Its appends and its consumers go on. If the system has ended the daemon for its memory, raise that limit or lower `--memory`. Then run `loghold stream resume {name}`, or remove the stream."
+        ),
         Concern::FilesMissing => {
             format!(
                 "Put them back from a backup, or run {give_up}, which seals them again from the log, and gives up the rest."

@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 34] = [
+pub(crate) const CODES: [(&str, &str); 35] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -34,6 +34,7 @@ pub(crate) const CODES: [(&str, &str); 34] = [
     ("records_unsealed", TICKET),
     ("records_rejected", TICKET),
     ("table_failing", PAGE),
+    ("table_paused", PAGE),
     ("files_missing", PAGE),
     ("upkeep_failing", TICKET),
     ("expiry_late", TICKET),
@@ -81,6 +82,12 @@ impl Trouble {
             stream: None,
             for_ms: None,
         }
+    }
+
+    /// Leaves only its code, for a caller who must not know the rest.
+    pub(crate) fn hide_details(&mut self) {
+        self.what = format!("the daemon has the condition {}", self.code);
+        "A token with the scope monitor shows more.".clone_into(&mut self.advice);
     }
 }
 

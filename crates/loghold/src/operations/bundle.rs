@@ -1,20 +1,24 @@
 //! Gathers one document for a bug report. It contains no secrets: only the names of variables, and URLs without
 //! credentials.
 
+use crate::health::Health;
 use crate::operations::lease::LeaseReport;
 use crate::operations::operation::{Operation, Rows, Work};
 use crate::operations::status::StatusReport;
 use crate::process::exit::Outcome;
 use crate::process::secrets::without_secrets;
+use crate::reports::table::StreamsReport;
 use crate::text::timestamp::show_time;
+use data_manager::Hold;
 use host::Clock;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::thread::available_parallelism;
 
 /// The variables that the program or its clients use begin with these.
 const PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Bundle {
     time: String,
     version: String,
@@ -26,6 +30,9 @@ pub(crate) struct Bundle {
     variables: Vec<String>,
     status: StatusReport,
     leases: Vec<LeaseReport>,
+    /// Null unless a daemon with named streams has made it.
+    #[serde(default)]
+    streams: Option<StreamsReport>,
 }
 
 /// Makes the bundle in the process that has the hold open.
@@ -38,13 +45,19 @@ impl Operation for Gathering {
     type Report = Bundle;
 
     fn run(&self, Work { hold, health, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
+        Ok(Bundle::of(hold, health))
+    }
+}
+
+impl Bundle {
+    pub(crate) fn of(hold: &Hold, health: &Health) -> Bundle {
         let system = rustix::system::uname();
         let parts = [system.sysname(), system.release(), system.machine()];
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         let mut variables: Vec<String> =
             variables.filter(|name| PREFIXES.iter().any(|prefix| name.starts_with(prefix))).collect();
         variables.sort();
-        Ok(Bundle {
+        Bundle {
             time: show_time(Clock::system().wall()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             system: parts.map(|part| part.to_string_lossy().into_owned()).join(" "),
@@ -53,6 +66,7 @@ impl Operation for Gathering {
             variables,
             status: StatusReport::of(hold, health),
             leases: hold.leases().iter().map(LeaseReport::new).collect(),
-        })
+            streams: health.parts().and_then(|parts| parts.streams()),
+        }
     }
 }

@@ -8,13 +8,22 @@ use tokio::runtime::{Builder, Runtime};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{StopSignal, Until};
 
+/// More than there can be connections, so that requests which wait never keep a probe or an append from its thread.
+const WAITING_THREADS_MAX: usize = 16 << 10;
+
 /// Returns a runtime with threads of its own, which work while the caller waits for something else.
 pub(crate) fn runtime_with_threads(threads: usize, name: &str) -> Outcome<Runtime> {
     expect_handles(RUNTIME_HANDLES).map_err(|error| failed(&error))?;
     // Tokio panics if it cannot start a thread.
     expect_threads(threads + RUNTIME_THREADS).map_err(|error| failed(&error))?;
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(threads).thread_name(name).enable_all().build().map_err(|error| failed(&error))
+    builder
+        .worker_threads(threads)
+        .max_blocking_threads(WAITING_THREADS_MAX)
+        .thread_name(name)
+        .enable_all()
+        .build()
+        .map_err(|error| failed(&error))
 }
 
 /// Returns a runtime for many connections, with a thread for each core.

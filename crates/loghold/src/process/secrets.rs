@@ -1,7 +1,10 @@
 //! Removes credentials from texts that are shown.
 
+use std::borrow::Cow;
+
 /// Returns a word of a command line. URLs in it lose their credentials and queries.
 pub(crate) fn without_secrets(word: &str) -> String {
+    let word = without_passwords(word);
     let mut parts = word.split("://");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| {
@@ -12,9 +15,36 @@ pub(crate) fn without_secrets(word: &str) -> String {
     })
 }
 
+/// Returns a message in which the URLs have no passwords.
+pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
+    if !message.contains('@') {
+        return message.into();
+    }
+    let mut parts = message.split("://");
+    let first = parts.next().unwrap_or_default().to_owned();
+    let text = parts.fold(first, |text, part| {
+        let word = part.split(char::is_whitespace).next().unwrap_or_default();
+        // A password that is not encoded may have a slash, so only what looks like a port ends the search for one.
+        let is_port = |text: &str| text.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+        match word.rsplit_once('@').and_then(|(user, _)| Some((user.len(), user.split_once(':')?))) {
+            Some((len, (user, password))) if !user.contains(['/', '[']) && !is_port(password) => {
+                format!("{text}://{user}:***{}", part.split_at(len).1)
+            }
+            _ => format!("{text}://{part}"),
+        }
+    });
+    text.into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_message_keeps_all_but_its_passwords() {
+        let message = "'s3://ann:a/b@c@host/p' and http://host:80/a@b: ask ann@example.com";
+        assert_eq!(without_passwords(message), message.replace("a/b@c", "***"));
+    }
 
     #[test]
     fn what_opens_an_address_is_left_out() {
@@ -24,6 +54,7 @@ mod tests {
             ("--mirror=https://a/=https://b/?sig=secret", "--mirror=https://a/=https://b/"),
             ("https://host/a?X-Amz-Signature=secret", "https://host/a"),
             ("--mirror=https://a/=https://me:secret@b/", "--mirror=https://a/=https://b/"),
+            ("s3://me:se/cret+secret@bucket/a", "s3://bucket/a"),
             ("a?b", "a?b"),
         ] {
             let found = without_secrets(word);

@@ -4,10 +4,10 @@ use std::net::{SocketAddr, TcpListener as Socket};
 use std::path::Path;
 use std::time::SystemTime;
 
+use budget::Budget;
 use http_server::rustls::ServerConfig;
 use http_server::{Server, Tls};
 use listenfd::ListenFd;
-use s3_endpoint::Keys;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
@@ -16,20 +16,18 @@ use crate::process::exit::{Failure, Outcome};
 use crate::process::input::{read_text, shown};
 use crate::reports::served_log::address_of;
 use crate::server::certificate;
+use crate::server::keys::{EngineKeys, FILE_BYTES_MAX};
 use crate::server::token::Tokens;
 use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;
-
-/// A longer file cannot be a file of keys.
-const KEYS_BYTES_MAX: usize = 1 << 20;
 
 /// The contents of the files with keys, token and certificate. They can be read again while the addresses are
 /// served.
 #[derive(Debug)]
 pub(super) struct Credentials {
     /// For the buckets. Without keys, any program on this machine may read them.
-    pub(super) keys: Option<Keys>,
+    pub(super) keys: Option<EngineKeys>,
     /// For the operators' address, and for Kafka's clients.
     pub(super) token: Option<Tokens>,
     /// For all addresses.
@@ -41,7 +39,7 @@ pub(super) struct Credentials {
 impl Credentials {
     pub(super) fn read(arguments: &ServeArguments) -> Outcome<Credentials> {
         Ok(Credentials {
-            keys: arguments.keys.as_deref().map(read_keys).transpose()?.map(Keys::new),
+            keys: arguments.keys.as_deref().map(EngineKeys::read).transpose()?,
             token: arguments.http_token.as_deref().map(read_token).transpose()?,
             tls: tls_of(arguments)?.map(Tls::new),
             certificate_ends: watch::Sender::new(arguments.tls_cert.as_deref().and_then(certificate::end_of)),
@@ -63,8 +61,8 @@ impl Credentials {
     }
 
     /// Returns a server that uses TLS if there is a certificate.
-    pub(super) fn server(&self) -> Server {
-        Server::new(self.tls.clone())
+    pub(super) fn server(&self, budget: &Budget) -> Server {
+        Server::new(self.tls.clone()).with_connections_max(budget.connections)
     }
 }
 
@@ -75,7 +73,7 @@ fn tls_of(arguments: &ServeArguments) -> Outcome<Option<ServerConfig>> {
 }
 
 fn read_token(file: &Path) -> Outcome<Tokens> {
-    let text = String::from_utf8(read_text(file, KEYS_BYTES_MAX)?).unwrap_or_default();
+    let text = String::from_utf8(read_text(file, FILE_BYTES_MAX)?).unwrap_or_default();
     Tokens::parse(&text).map_err(|what| {
         Failure::usage(format!("{} {what}", shown(file))).hint("`openssl rand -hex 32` makes one")
     })
@@ -211,39 +209,4 @@ pub(super) fn listen_to_shells(log_dir: &Path, notes: &Notes) -> Option<UnixList
         notes.say(&format!("`loghold log append` cannot write while this process runs: {error}"));
     };
     listener.inspect_err(say).ok()
-}
-
-/// Returns the pairs of key and secret in a file, in their order.
-pub(super) fn read_keys(file: &Path) -> Outcome<Vec<(String, String)>> {
-    let text = String::from_utf8(read_text(file, KEYS_BYTES_MAX)?);
-    let pairs = text.ok().and_then(|text| pairs(&text));
-    pairs.ok_or_else(|| {
-        let shown = shown(file);
-        Failure::usage(format!("{shown} has a line that is not ACCESS_KEY:SECRET, or none that is"))
-    })
-}
-
-/// Skips blank lines and comments.
-fn pairs(text: &str) -> Option<Vec<(String, String)>> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let pairs = lines.map(|line| {
-        let (key, secret) = line.split_once(':')?;
-        let pair = (key.trim().to_owned(), secret.trim().to_owned());
-        Some(pair).filter(|(key, secret)| !key.is_empty() && !secret.is_empty())
-    });
-    pairs.collect::<Option<Vec<_>>>().filter(|pairs| !pairs.is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_pairs_on_lines_and_nothing_else() {
-        let read = pairs("# readers\r\n\r\none:a/b+c=\r\n two : d:e \n").unwrap();
-        assert_eq!(read, [("one".to_owned(), "a/b+c=".to_owned()), ("two".to_owned(), "d:e".to_owned())]);
-        for text in ["", "# none\n", "one", "one:\n", ":secret", "one:a\ntwo"] {
-            assert_eq!(pairs(text), None, "{text:?}");
-        }
-    }
 }

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use budget::Budget;
+use host::MemoryLimits;
+use quantity::show_bytes;
 use rtrans::Reader;
 use sealer::Plan;
 use streams::path_in;
@@ -14,6 +17,7 @@ use crate::config::{self, Config};
 use crate::plans::file::{log_of_environment, read_plan};
 use crate::process::exit::{Failure, Outcome};
 use crate::server::named::Location;
+use crate::terminal::notes::Notes;
 
 /// All settings of the daemon at one moment.
 #[derive(Debug)]
@@ -65,6 +69,10 @@ impl Chosen {
                 "another directory, store or namespace for the streams needs a restart",
             ));
         }
+        let fixed = |of: &ServeArguments| (of.memory, of.s3_advertised.clone());
+        if fixed(&newer.arguments) != fixed(&self.arguments) {
+            return Err(Failure::usage("another value of memory or s3-advertised needs a restart"));
+        }
         let door = |of: &ServeArguments| {
             let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
             (of.s3, of.http, of.kafka, of.bucket.is_empty(), has)
@@ -81,6 +89,20 @@ impl Chosen {
     pub(super) fn expect_plans(&self) -> Outcome<()> {
         let plans = self.config.sealers.iter().map(|job| &job.arguments.plan);
         plans.filter(|plan| plan.exists()).try_for_each(|plan| read_plan(plan).map(drop))
+    }
+
+    /// Returns the budget of memory. The page cache and other programs need a part of what there is.
+    pub(super) fn budget(&self, notes: &Notes) -> Budget {
+        let MemoryLimits { machine, group } = host::memory_limits();
+        let default = group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN);
+        let (bytes, limit) = (self.arguments.memory.unwrap_or(default), group.unwrap_or(machine));
+        if bytes > limit {
+            let (bytes, limit) = (show_bytes(bytes), show_bytes(limit));
+            notes.say(&format!(
+                "the daemon may take {bytes} of memory, and the system ends it at {limit}: see --memory"
+            ));
+        }
+        Budget::new(bytes)
     }
 
     pub(super) fn scheme(&self) -> &'static str {

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use budget::Budget;
 use host::locked;
 use http_server::Server;
-use streams::{Catalog, Streams};
+use streams::{Catalog, Streams, expect_stream_name};
 use tokio::sync::watch;
 
 use crate::health::trouble::Trouble;
@@ -17,11 +18,12 @@ use crate::process::secrets::without_secrets;
 use crate::process::stop_signal::Until;
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use crate::server::access::Credentials;
-use crate::server::budget::Budget;
 use crate::server::certificate;
 use crate::server::chosen::Chosen;
 use crate::server::jobs::JobState;
 use crate::server::plans::Logs;
+use crate::server::refusals::{Refusals, Sender};
+use crate::server::rights::Scope;
 use crate::server::s3::Engines;
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
@@ -37,6 +39,7 @@ pub(super) struct Daemon {
     pub(super) credentials: Credentials,
     pub(super) health: Health,
     pub(super) budget: Budget,
+    pub(super) refusals: Refusals,
     /// The address for Kafka's clients, once it is served.
     pub(super) kafka: OnceLock<SocketAddr>,
     /// What engines connect to.
@@ -60,7 +63,10 @@ pub(super) struct Now {
 
 impl Now {
     pub(super) fn engines_url(&self) -> Option<String> {
-        self.engines.address.map(|address| format!("{}://{address}", self.chosen.scheme()))
+        let advertised =
+            self.chosen.arguments.s3_advertised.as_ref().map(|url| url.as_str().trim_end_matches('/'));
+        let own = |address| format!("{}://{address}", self.chosen.scheme());
+        self.engines.address.map(|address| advertised.map_or_else(|| own(address), str::to_owned))
     }
 }
 
@@ -69,6 +75,7 @@ impl Daemon {
         streams: Streams,
         catalog: Catalog,
         (credentials, engines_server): (Credentials, Server),
+        budget: Budget,
         now: Now,
     ) -> Arc<Daemon> {
         let (sender, running) = watch::channel(());
@@ -77,7 +84,8 @@ impl Daemon {
             catalog,
             credentials,
             health: Health::of(Weak::clone(own) as _),
-            budget: Budget::default(),
+            budget,
+            refusals: Refusals::default(),
             kafka: OnceLock::new(),
             engines_server,
             refused: Mutex::default(),
@@ -105,6 +113,14 @@ impl Daemon {
 
     pub(super) fn notes(&self) -> Notes {
         Notes::new(&self.now().chosen.settings)
+    }
+
+    /// Counts an append that was refused for a reason, and returns a message now and then. A client can make up any name, so that of a
+    /// stream counts only if it exists, or if the client may make it.
+    pub(super) fn note_refused(&self, stream: &str, sender: &Sender, reason: (&str, &str)) -> Option<String> {
+        let may_make = || sender.rights.has_for(Scope::Append, stream) && expect_stream_name(stream).is_ok();
+        let stream = if self.streams.find(stream).is_ok() || may_make() { stream } else { "" };
+        self.refusals.note(stream, sender, reason)
     }
 
     /// Returns a receiver whose sender is dropped when the daemon stops.

@@ -3,17 +3,21 @@
 
 mod access;
 mod away;
-mod budget;
 mod certificate;
 mod chosen;
 mod daemon;
+mod held;
 mod http;
 mod jobs;
 mod kafka;
+mod keys;
 mod named;
 mod operations;
+mod patience;
 mod peers;
 mod plans;
+mod refusals;
+mod rights;
 mod s3;
 mod supervisor;
 mod token;
@@ -25,6 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::locked;
+use http_server::Patience;
 use rustix::process::Signal;
 use sd_notify::NotifyState;
 use serde::Serialize;
@@ -100,7 +105,9 @@ async fn serve(
     let supervisor = Arc::new(Mutex::new(supervisor));
     let engines = async {
         let Some(listener) = for_engines else { return };
-        let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone().with_stall_max(STALL_MAX));
+        let patience =
+            Patience { stall_max: Some(STALL_MAX), ..patience::while_nobody_waits([&daemon.budget.answers]) };
+        let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone().with_patience(patience));
         let answer = move |request| Arc::clone(&asked.now().engines.endpoint).answer(request);
         server.serve(listener, answer, end_of(daemon.running())).await;
     };

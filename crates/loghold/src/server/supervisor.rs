@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use budget::Budget;
 use data_manager::away_dirs;
 use host::{Clock, Disk, locked};
 use sealer::Scratch;
@@ -29,9 +30,6 @@ use crate::terminal::notes::Notes;
 const TABLES_DIR: &str = ".tables";
 const SCRATCH_DIR: &str = "scratch";
 
-/// How much memory the unsealed records of all streams take as Parquet, with those of earlier snapshots.
-const HEAD_BYTES_MAX: u64 = 64 << 20;
-
 /// How long jobs may take to end before the daemon goes on without them.
 const JOBS_END_MAX: Duration = Duration::from_millis(700);
 
@@ -52,6 +50,8 @@ pub(super) struct Supervisor {
 impl Supervisor {
     pub(super) fn start(chosen: Chosen, runtime: &Handle) -> Outcome<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&chosen.arguments)?;
+        // Otherwise it would be made as the parent of the hold, which others may enter. The streams report a failure.
+        chosen.location.iter().for_each(|own| drop(Disk::open(&own.dir)));
         let worker = Arc::new(Worker::open(&chosen, away_dirs(&chosen.settings.hold_options()?), runtime)?);
         let hold = worker.hold.clone();
         Supervisor::start_with(Arc::new(chosen), credentials, worker, runtime).inspect_err(|_| hold.close())
@@ -68,18 +68,20 @@ impl Supervisor {
         Logs::check(&chosen)?;
         let wanted =
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;
-        let (scratch, catalog_dir) = room_for_tables(&worker.first_dir);
-        let streams = Streams::new(runtime, &scratch, &Clock::system());
+        let budget = chosen.budget(&Notes::new(&chosen.settings));
+        let (scratch, catalog_dir) = room_for_tables(&worker.first_dir, &budget);
+        let streams = Streams::new(runtime, &scratch, &budget, &Clock::system());
         chosen
             .location
             .iter()
             .try_for_each(|own| own.enter(&chosen.arguments, &chosen.settings, &streams))?;
         let catalog = Catalog::new(&streams, catalog_dir, named::BUCKET, chosen.arguments.stale_max);
-        let server = credentials.server();
+        let server = credentials.server(&budget);
         let front = Front::new(
             (&streams, &catalog),
             (&credentials, &server),
-            (sockets.of_engines(), chosen.scheme()),
+            (sockets.of_engines(), &chosen),
+            &budget.answers,
             runtime,
         );
         let buckets = front.open(&chosen, &worker, None)?;
@@ -87,7 +89,7 @@ impl Supervisor {
         let logs = Logs::open(&chosen, &streams, &Logs::default());
         let engines = front.serve(buckets, logs.served.as_ref(), None);
         let now = Now { chosen, worker, engines, logs };
-        let daemon = Daemon::new(streams, catalog, (credentials, server), now);
+        let daemon = Daemon::new(streams, catalog, (credentials, server), budget, now);
         let http = Http::new(&daemon, &front.rest);
         let mut supervisor = Supervisor {
             daemon,
@@ -231,12 +233,13 @@ impl Supervisor {
 
 /// Returns the room for the files of snapshots, and the directory for the names of datasets. If the disk cannot
 /// be written, both are in memory alone.
-fn room_for_tables(data_dir: &Path) -> (Scratch, Option<Disk>) {
+fn room_for_tables(data_dir: &Path, budget: &Budget) -> (Scratch, Option<Disk>) {
     let dir = data_dir.join(TABLES_DIR);
-    let scratch = Disk::open(&dir.join(SCRATCH_DIR)).and_then(|disk| Scratch::on_disk(disk, HEAD_BYTES_MAX));
+    let scratch =
+        Disk::open(&dir.join(SCRATCH_DIR)).and_then(|disk| Scratch::on_disk(disk, budget.unsealed_bytes));
     let scratch = scratch.unwrap_or_else(|error| {
         tracing::warn!(%error, "the files of snapshots are kept in memory alone");
-        Scratch::in_memory(HEAD_BYTES_MAX)
+        Scratch::in_memory(budget.unsealed_bytes)
     });
-    (scratch, Disk::open_existing(&dir).ok())
+    (scratch.within(&budget.tables), Disk::open_existing(&dir).ok())
 }

@@ -9,55 +9,19 @@ use http_server::header;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use sha2::{Digest, Sha256};
 
+use crate::server::rights::Rights;
+
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// What a request needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
-    /// To add records.
-    Append,
-    /// To read records, files and reports, and to move one's own consumers and leases.
-    Read,
-    /// Everything else. It includes the other two.
-    Administer,
-}
-
-/// The scopes of a client.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Scopes([bool; 3]);
-
-/// The digests of the tokens, each with its scopes. All clones change together.
+/// The digests of the tokens, each with its rights. All clones change together.
 #[derive(Clone, Debug)]
 pub(super) struct Tokens(Arc<ArcSwap<Vec<Known>>>);
 
-type Known = ([u8; 32], Scopes);
-
-impl Scope {
-    const ALL: [Scope; 3] = [Scope::Append, Scope::Read, Scope::Administer];
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Scope::Append => "append",
-            Scope::Read => "read",
-            Scope::Administer => "administer",
-        }
-    }
-}
-
-impl Scopes {
-    pub(super) const ALL: Scopes = Scopes([true; 3]);
-
-    pub(super) fn has(self, scope: Scope) -> bool {
-        Scope::ALL
-            .into_iter()
-            .zip(self.0)
-            .any(|(own, is_given)| is_given && (own == scope || own == Scope::Administer))
-    }
-}
+type Known = ([u8; 32], Arc<Rights>);
 
 impl Tokens {
-    /// Reads a file with a token on each line. Scopes may follow it, and without any it has all. The error does
+    /// Reads a file with a token on each line. Its [rights](Rights::parse) may follow it. The error does
     /// not repeat the line, which may be a secret.
     pub(super) fn parse(text: &str) -> Result<Tokens, String> {
         let is_comment = |line: &str| line.starts_with('#') && text.trim().contains(char::is_whitespace);
@@ -71,20 +35,12 @@ impl Tokens {
                     "has no token in line {number}: {TOKEN_BYTES_MIN} letters and digits or more"
                 ));
             }
-            let words: Vec<&str> = rest.split([' ', '\t', ',']).filter(|word| !word.is_empty()).collect();
-            if !words.iter().all(|word| Scope::ALL.iter().any(|scope| scope.name() == *word)) {
-                return Err(format!(
-                    "has a word in line {number} that is none of append, read and administer"
-                ));
-            }
+            let rights = Rights::parse(rest).map_err(|what| format!("{what}, in line {number}"))?;
             let digest: [u8; 32] = Sha256::digest(token).into();
             if tokens.iter().any(|(known, _)| *known == digest) {
                 return Err(format!("has the token of line {number} twice"));
             }
-            tokens.push((
-                digest,
-                Scopes(Scope::ALL.map(|scope| words.is_empty() || words.contains(&scope.name()))),
-            ));
+            tokens.push((digest, Arc::new(rights)));
         }
         if tokens.is_empty() {
             return Err(format!("has no token: {TOKEN_BYTES_MIN} letters and digits or more"));
@@ -97,47 +53,48 @@ impl Tokens {
         self.0.store(other.0.load_full());
     }
 
-    /// Returns a check of whether the token in a request still has a scope. `None` if it does not have it now.
-    pub(super) fn watch(
+    /// Returns a check of whether the token in a request is still allowed something. `None` if it is not now.
+    pub(super) fn watch<F: Fn(&Rights) -> bool + Send>(
         &self,
         headers: &HeaderMap,
-        scope: Scope,
-    ) -> Option<impl Fn() -> bool + Send + use<>> {
+        allows: F,
+    ) -> Option<impl Fn() -> bool + Send + use<F>> {
         let (tokens, headers) = (self.clone(), headers.clone());
-        let is_allowed = move || tokens.scopes(&headers).is_some_and(|scopes| scopes.has(scope));
+        let is_allowed = move || tokens.rights(&headers).is_some_and(|rights| allows(&rights));
         is_allowed().then_some(is_allowed)
     }
 
-    /// Returns the scopes of the token in a request. Log shippers send it as the password of any user, or as
+    /// Returns the rights of the token in a request. Log shippers send it as the password of any user, or as
     /// a user without a password.
-    pub(super) fn scopes(&self, headers: &HeaderMap) -> Option<Scopes> {
+    pub(super) fn rights(&self, headers: &HeaderMap) -> Option<Arc<Rights>> {
         let (scheme, given) = header(headers, AUTHORIZATION)?.split_once(' ')?;
         if scheme.eq_ignore_ascii_case("basic") {
             let pair = String::from_utf8(BASE64.decode(given.trim()).ok()?).ok()?;
             let (user, password) = pair.split_once(':')?;
-            return self.scopes_of(if password.is_empty() { user } else { password });
+            return self.rights_of(if password.is_empty() { user } else { password });
         }
-        self.scopes_of(given.trim()).filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+        self.rights_of(given.trim()).filter(|_| scheme.eq_ignore_ascii_case("bearer"))
     }
 
-    /// Returns the scopes of a token. Digests are compared, so that the response time reveals nothing about a token.
-    pub(super) fn scopes_of(&self, token: &str) -> Option<Scopes> {
+    /// Returns the rights of a token. Digests are compared, so that the response time reveals nothing about a token.
+    pub(super) fn rights_of(&self, token: &str) -> Option<Arc<Rights>> {
         let digest = Sha256::digest(token);
-        self.0.load().iter().find(|(known, _)| known[..] == digest[..]).map(|(_, scopes)| *scopes)
+        self.0.load().iter().find(|(known, _)| known[..] == digest[..]).map(|(_, rights)| Arc::clone(rights))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::rights::Scope;
 
     #[test]
     fn a_token_has_the_scopes_on_its_line_or_all() {
         let text = "# who sends\r\naaaaaaaaaaaaaaaa append\r\n\nbbbbbbbbbbbbbbbb read, append\ncccccccccccccccc\ndddddddddddddddd administer";
         let tokens = Tokens::parse(text).unwrap();
         let allowed = |given: &str| {
-            let scopes = tokens.scopes(&[(AUTHORIZATION, given.parse().unwrap())].into_iter().collect())?;
-            Some(Scope::ALL.map(|scope| scopes.has(scope)))
+            let scopes = tokens.rights(&[(AUTHORIZATION, given.parse().unwrap())].into_iter().collect())?;
+            Some([Scope::Append, Scope::Read, Scope::Administer].map(|scope| scopes.has(scope)))
         };
         assert_eq!(allowed("Bearer aaaaaaaaaaaaaaaa"), Some([true, false, false]));
         assert_eq!(

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
 use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::secrets::without_passwords;
 use crate::terminal::notes::Notes;
 use crate::text::timestamp::show_time;
 
@@ -232,7 +233,7 @@ pub(crate) fn or_none(number: Option<impl ToString>) -> String {
 
 /// Prints a line on stderr. If stderr is closed, nobody reads it.
 pub(crate) fn print_message(line: &str) {
-    let _nobody_to_tell = writeln!(anstream::stderr().lock(), "{line}");
+    let _nobody_to_tell = writeln!(anstream::stderr().lock(), "{}", without_passwords(line));
 }
 
 /// Reports on stderr why the program has failed.
@@ -248,6 +249,18 @@ pub(crate) fn print_failure(failure: &Failure) {
     if let Some(hint) = &failure.hint {
         print_message(&format!("{HINT}hint:{HINT:#} {}", plain(hint)));
     }
+}
+
+/// Ends the program with the help, or with a mistake in the command line. Both may quote a URL of an option or a variable.
+pub(crate) fn end_with_usage(error: &clap::Error) -> ! {
+    let text = error.render().to_string();
+    let shown = without_passwords(&text);
+    if shown == text {
+        error.exit();
+    }
+    let _nobody_to_tell =
+        if error.use_stderr() { write!(io::stderr(), "{shown}") } else { write!(io::stdout(), "{shown}") };
+    std::process::exit(error.exit_code())
 }
 
 /// Returns a note as a line for stderr.

@@ -17,7 +17,7 @@ use crate::format2::walk::{FoundBatch, Lost};
 use crate::frame::{FRAME_HEAD_BYTES, FrameHead, read_frame, verify_frames};
 use crate::ids::{TransId, TypeNo};
 use crate::parameters::Parameters;
-use crate::record::{Record, RecordBatch, Times};
+use crate::record::{Peeked, Record, RecordBatch, Times};
 
 /// How many bytes are read together with a record's header, before the record's length is known.
 const NEAR_BYTES: usize = 256;
@@ -284,6 +284,16 @@ impl Segment {
             Some(batch) => Ok(batch),
             None => Ok(RecordBatch::of(&self.read_again(from, offset)?)),
         }
+    }
+
+    /// `None` for a record that is compressed or lost.
+    pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
+        let (ordinal, table, mut head) = (self.ordinal(id), self.table(), [0; FRAME_HEAD_BYTES]);
+        let (offset, (_, batch)) = (table.offset(ordinal).ok()??, table.batch_of(ordinal).ok()??);
+        drop(table);
+        (offset != HOLE && self.is_copied(&mut head, offset.into()).ok()?).then_some(())?;
+        let appended_at = Some(time_of(batch.appended_at));
+        Some(Peeked { len: FrameHead::read(&head)?.len as usize, appended_at })
     }
 
     /// Reads the records of several batches into one buffer.

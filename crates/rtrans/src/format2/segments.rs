@@ -16,7 +16,7 @@ use super::segment::{Segment, data_path};
 use super::segment_head::SegmentHead;
 use crate::error::{Corruption, Error};
 use crate::parameters::Parameters;
-use crate::record::{Record, RecordBatch, Selected};
+use crate::record::{Peeked, Record, RecordBatch, Selected};
 use crate::timelines::PublishedTimelines;
 
 /// How many data files are opened before the unused ones are closed. Each file and each index needs a memory
@@ -167,6 +167,10 @@ impl SegmentSet {
         let (segment, end) = self.segment_of(&line, ids.start)?;
         let run = segment.run(ids.start..ids.end.min(end), bytes_max, room);
         run.map_err(|error| self.whole_gap(error, segment, ids.start, end))
+    }
+
+    pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
+        self.segment_of(&self.line.load(), id).ok()?.0.peek(id)
     }
 
     pub(crate) fn note_passed(&self, bytes: usize) {

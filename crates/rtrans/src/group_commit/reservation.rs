@@ -53,8 +53,12 @@ impl Commit {
             store.ownership().rest();
             Ok(())
         });
-        self.queue().free_buffers();
+        self.free_buffers();
         rested.map_err(Error::poison)
+    }
+
+    pub(crate) fn free_buffers(&self) {
+        self.queue().free_buffers();
     }
 
     /// Takes the lock's handles and opens the files, if the log rests. The check that comes before every write then

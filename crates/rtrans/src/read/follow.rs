@@ -63,6 +63,8 @@ pub struct Follow {
     is_stopped: Arc<AtomicBool>,
 }
 
+type Announce<'a> = Option<&'a mut dyn FnMut(usize)>;
+
 /// Which records a read looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Look {
@@ -127,9 +129,30 @@ impl Follow {
     /// [`Error::Replaced`], on every call, if another process has moved or removed the directory, for example
     /// to restore a backup.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
+        self.wait_for_next(timeout, None)
+    }
+
+    /// Like [`Follow::next_within`], for a caller that has a budget of memory. Before each read of the log, `announce` hears how
+    /// many bytes this follower will have until the next one. It may wait.
+    ///
+    /// # Errors
+    /// Those of [`Follow::next_within`].
+    pub fn next_announced(
+        &mut self,
+        timeout: Duration,
+        announce: &mut dyn FnMut(usize),
+    ) -> Result<Option<Record>, Error> {
+        self.wait_for_next(timeout, Some(announce))
+    }
+
+    fn wait_for_next(
+        &mut self,
+        timeout: Duration,
+        mut announce: Announce<'_>,
+    ) -> Result<Option<Record>, Error> {
         let mut left = timeout;
         loop {
-            if let Some(record) = self.try_next(Look::Appended)? {
+            if let Some(record) = self.try_next_announced(Look::Appended, &mut announce)? {
                 return Ok(Some(record));
             }
             if left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
@@ -204,6 +227,15 @@ impl Follow {
 
     /// Returns the next record if it already exists.
     pub(crate) fn try_next(&mut self, look: Look) -> Result<Option<Record>, Error> {
+        self.try_next_announced(look, &mut None)
+    }
+
+    #[inline]
+    fn try_next_announced(
+        &mut self,
+        look: Look,
+        announce: &mut Announce<'_>,
+    ) -> Result<Option<Record>, Error> {
         self.reader.expect_open()?;
         if let Some(error) = self.error.take() {
             return Err(error);
@@ -214,6 +246,13 @@ impl Follow {
         }
         if look == Look::Appended && self.next >= self.reader.segments.bounds().1 {
             self.reader.refresh()?;
+            self.check_rollback()?;
+        }
+        if let Some(announce) = announce {
+            self.records = None;
+            let next = TransId::new(self.next).filter(|next| next.get() < self.reader.segments.bounds().1);
+            let Some(next) = next else { return Ok(None) };
+            announce(self.reader.peek(next).map_or(0, |record| record.len).max(RUN_BYTES));
             self.check_rollback()?;
         }
         let mut read = self.read_batch();

@@ -24,7 +24,7 @@ use crate::options::{Level, Threads};
 use crate::ownership;
 use crate::parameters::Parameters;
 use crate::positions;
-use crate::record::Record;
+use crate::record::{Peeked, Record};
 use crate::store::Segments;
 use crate::timelines::Likeness;
 
@@ -168,6 +168,18 @@ impl Reader {
             Err(error) if self.refresh_for_retry(&error) => self.read_seen(id),
             read => read,
         }
+    }
+
+    /// Returns the length and the time of a record. That takes no memory for its bytes, unless the log is compressed or has format 1.
+    /// No checksum confirms the length. `None` if the record cannot be found.
+    pub fn peek(&self, id: TransId) -> Option<Peeked> {
+        let (first, next) = self.segments.bounds();
+        let seen = || Ok((first..next).contains(&id.get()).then(|| self.segments.peek(id.get())).flatten());
+        self.while_open(seen).ok()?.or_else(|| {
+            self.read(id)
+                .ok()?
+                .map(|record| Peeked { len: record.bytes.len(), appended_at: record.appended_at })
+        })
     }
 
     /// Reads a record, if it exists according to the last refresh.

@@ -1,8 +1,10 @@
 //! `Front`: the first bytes of a long file, which wait on a disk until the file is finished. A chunk is named after its
 //! content, so it cannot go to its store earlier.
 
+use std::sync::Arc;
 use std::{fmt, io};
 
+use budget::Share;
 use bytes::Bytes;
 use chunk_store::{FileEntry, FileKind};
 use ring::digest::{Context, SHA256};
@@ -11,6 +13,8 @@ use crate::files::scratch::{Blob, Scratch};
 
 /// Bytes go to the disk when there are so many.
 const PIECE_BYTES: usize = 2 << 20;
+
+const HELD_BYTES_MIN: usize = 4 << 20;
 
 /// A disk with less room is left to the logs, and to a store that has to take the finished file.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -22,6 +26,8 @@ pub(crate) struct Front {
     pieces: Vec<Blob>,
     blake3: Box<blake3::Hasher>,
     sha256: Context,
+    /// The memory for the rest of the file, if that is long.
+    share: Option<Arc<Share>>,
 }
 
 impl Default for Front {
@@ -32,7 +38,27 @@ impl Default for Front {
 
 impl Front {
     pub(crate) fn new(scratch: Option<Scratch>) -> Front {
-        Front { scratch, pieces: Vec::new(), blake3: Box::default(), sha256: Context::new(&SHA256) }
+        Front {
+            scratch,
+            pieces: Vec::new(),
+            blake3: Box::default(),
+            sha256: Context::new(&SHA256),
+            share: None,
+        }
+    }
+
+    /// Keeps the memory for a rest of this length, unless that is short. A store may hang, and other jobs must go on.
+    pub(crate) fn hold(&mut self, mut share: Share, rest: usize) {
+        if rest > HELD_BYTES_MIN {
+            share.shrink(rest);
+            self.share = Some(Arc::new(share));
+        }
+    }
+
+    /// Waits for the memory to have the whole file at once, as a bucket needs it.
+    pub(crate) fn room_for_whole(&self) -> Option<Share> {
+        let scratch = self.scratch.as_ref().filter(|_| self.share.is_none() && !self.pieces.is_empty())?;
+        Some(scratch.memory().wait_for(usize::try_from(self.len()).unwrap_or(usize::MAX)))
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -48,7 +74,7 @@ impl Front {
             self.pieces.push(piece);
             self.blake3.update(next);
             self.sha256.update(next);
-            next.clear();
+            *next = Vec::new();
         } else {
             self.scratch = None;
         }

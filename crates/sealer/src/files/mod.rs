@@ -3,9 +3,14 @@
 pub(crate) mod field_ids;
 pub(crate) mod front;
 pub(crate) mod joining;
+mod packed;
+pub(crate) mod pages;
 pub(crate) mod parquet_file;
 mod properties;
 pub(crate) mod ranges;
 pub(crate) mod removed;
 pub(crate) mod scratch;
 pub(crate) mod shaped;
+mod wide;
+pub(crate) mod work;
+mod writer;

@@ -11,18 +11,23 @@ use arrow_schema::{ArrowError, DataType, Schema, SchemaRef};
 use bytes::Bytes;
 use chunk_store::{Error, Manifest, Store};
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
-use parquet::arrow::arrow_writer::ArrowWriterOptions;
-use parquet::arrow::{ArrowWriter, parquet_to_arrow_schema};
+use parquet::arrow::parquet_to_arrow_schema;
 use parquet::basic::{ColumnOrder, Type};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
+use parquet::file::metadata::{
+    ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData,
+};
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::properties::{CREATED_BY, EXAMINED_ROWS, columns, properties, properties_of_shape};
+use crate::files::pages;
+use crate::files::properties::{CREATED_BY, EXAMINED_ROWS, SHAPED_CREATED_BY, columns};
+use crate::files::writer::Writer;
+pub(crate) use crate::files::writer::is_wide;
 
 /// Files by these creators have no NaN, so the range of a column covers all its values.
-pub(crate) const CREATED_WITHOUT_NAN: [&str; 3] = ["loghold sealer 3", "loghold sealer 4", CREATED_BY];
+pub(crate) const CREATED_WITHOUT_NAN: [&str; 4] =
+    ["loghold sealer 3", "loghold sealer 4", CREATED_BY, SHAPED_CREATED_BY];
 /// A portion ends with the row that brings it to this many rows.
 pub(crate) const PORTION_ROWS: usize = 8 << 10;
 /// It also ends with the row that brings its texts and payloads to this size. Other values are small.
@@ -31,6 +36,8 @@ pub(crate) const PORTION_BYTES: usize = 8 << 20;
 const READ_CELLS: usize = 1 << 20;
 /// So is a file with long lists. Their items take more memory than other cells while they are read and written.
 const READ_ITEMS: usize = 1 << 18;
+/// What the reader of a column takes besides its pages.
+const COLUMN_READER_BYTES: usize = 4 << 10;
 /// How much of a file is read first to find its footer. Most footers are shorter.
 const END_BYTES: u64 = 16 << 10;
 
@@ -41,7 +48,7 @@ pub(crate) struct Encoder {
     /// `None` for a table that shapes itself, whose rows come in portions.
     portions: Option<Portions>,
     /// `None` until the first portion, which decides how the columns are written.
-    writer: Option<ArrowWriter<Vec<u8>>>,
+    writer: Option<Writer>,
     /// The bytes that the writer no longer has.
     front: Front,
     /// Its first portion is its last.
@@ -85,9 +92,21 @@ impl Encoder {
         self.rows += batch.num_rows() as u64;
         let portions = self.portions.as_mut().map_or_else(|| Ok(vec![batch.clone()]), |own| own.add(batch));
         let portions = portions.map_err(ParquetError::from);
-        let written = portions
-            .and_then(|portions| portions.iter().try_for_each(|portion| self.write(portion).map(drop)));
+        let written = portions.and_then(|portions| {
+            portions.iter().try_for_each(|portion| self.write(portion, false).map(drop))
+        });
         written.map_err(|error| unwritten(&self.name, &error))
+    }
+
+    /// Estimates the most memory that it takes until it is finished, if no rows are added.
+    pub(crate) fn memory_bytes(&mut self) -> usize {
+        let own = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
+        own + Writer::overhead_bytes(&self.schema)
+    }
+
+    /// Returns how many columns its finished row groups have together. The footer has an entry for each.
+    pub(crate) fn column_chunks(&self) -> usize {
+        self.writer.as_ref().map_or(0, Writer::column_chunks)
     }
 
     /// Returns the bytes of the file, and the number of its rows.
@@ -106,31 +125,27 @@ impl Encoder {
     fn finished(&mut self) -> Result<Vec<u8>, ParquetError> {
         let none = || Ok(RecordBatch::new_empty(SchemaRef::clone(&self.schema)));
         let rest = self.portions.as_mut().map_or_else(none, Portions::take)?;
-        let writer = self.write(&rest)?;
+        let writer = self.write(&rest, true)?;
         let metadata = writer.finish()?;
-        let mut bytes = mem::take(writer.inner_mut());
+        let mut bytes = mem::take(writer.bytes_mut());
         let unlike = || ParquetError::General("what it says of its columns has another form".to_owned());
         tell_older_readers((self.front.len(), &mut bytes), &metadata).ok_or_else(unlike)?;
         Ok(bytes)
     }
 
-    fn write(&mut self, portion: &RecordBatch) -> Result<&mut ArrowWriter<Vec<u8>>, ParquetError> {
+    fn write(&mut self, portion: &RecordBatch, is_last: bool) -> Result<&mut Writer, ParquetError> {
         let writer = match &mut self.writer {
             Some(writer) => writer,
             none if self.portions.is_none() => {
-                // Parquet's own schema says it all, and Arrow's copy would double a wide footer.
-                let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
-                let first = Some(portion).filter(|_| !self.is_short);
-                let options = options.with_properties(properties_of_shape(&self.schema, first)?);
-                none.insert(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(&self.schema), options)?)
+                none.insert(Writer::of_shape(&self.schema, Some(portion).filter(|_| !self.is_short))?)
             }
-            none => {
-                let properties = Some(properties(portion)?);
-                none.insert(ArrowWriter::try_new(Vec::new(), Arc::clone(&self.schema), properties)?)
-            }
+            none => none.insert(Writer::of_plan(&self.schema, portion)?),
         };
         writer.write(portion)?;
-        self.front.take_from(writer.inner_mut());
+        if is_last {
+            writer.end_group()?;
+        }
+        self.front.take_from(writer.bytes_mut());
         Ok(writer)
     }
 }
@@ -237,16 +252,51 @@ fn unwritten(name: &str, error: &ParquetError) -> Error {
     Error::damaged(name, format!("not written as Parquet: {error}"))
 }
 
+/// Opens the file of a table that shapes itself, to read a limited number of rows at a time. Also estimates the memory
+/// that the reader takes, with the file and without the rows that it returns.
+pub(crate) fn reader_of_shape(name: &str, bytes: Bytes) -> Result<(ParquetRecordBatchReader, usize), Error> {
+    let footer =
+        ParquetMetaDataReader::new().parse_and_finish(&bytes).map_err(|error| unread(name, error))?;
+    let memory =
+        bytes.len() + footer.memory_size() + footer.row_groups().iter().map(pages_bytes).max().unwrap_or(0);
+    let (rows, groups) = (batch_rows(&footer), 0..footer.num_row_groups());
+    Ok((
+        pages::reader(bytes, (Arc::new(footer), groups), rows, None).map_err(|error| unread(name, error))?,
+        memory,
+    ))
+}
+
+/// Estimates the memory for reading a row group. Each column has one page at a time, and its dictionary.
+pub(crate) fn pages_bytes(group: &RowGroupMetaData) -> usize {
+    let of_column = |column: &ColumnChunkMetaData| {
+        let pages = if column.dictionary_page_offset().is_some() {
+            1
+        } else {
+            group.num_rows() / (PORTION_ROWS as u64).cast_signed() + 1
+        };
+        usize::try_from(column.uncompressed_size() / pages).unwrap_or(0) + COLUMN_READER_BYTES
+    };
+    group.columns().iter().map(of_column).sum()
+}
+
 /// Opens a file, to read a limited number of rows at a time.
 pub(crate) fn reader(name: &str, bytes: Bytes) -> Result<ParquetRecordBatchReader, Error> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(bytes);
     let reader = builder.and_then(|builder| {
-        let rows = READ_CELLS / builder.parquet_schema().num_columns().max(1);
-        let groups = builder.metadata().row_groups().iter().filter_map(rows_at_a_time);
-        let rows = groups.fold(rows.clamp(EXAMINED_ROWS, PORTION_ROWS), usize::min);
+        let rows = batch_rows(builder.metadata());
         builder.with_batch_size(rows).build()
     });
     reader.map_err(|error| unread(name, error))
+}
+
+/// Returns how many rows of a file are read at a time.
+pub(crate) fn batch_rows(footer: &ParquetMetaData) -> usize {
+    let rows = READ_CELLS / footer.file_metadata().schema_descr().num_columns().max(1);
+    footer
+        .row_groups()
+        .iter()
+        .filter_map(rows_at_a_time)
+        .fold(rows.clamp(EXAMINED_ROWS, PORTION_ROWS), usize::min)
 }
 
 /// Returns how many average rows of a group have the texts of one portion, or [`READ_ITEMS`]. The size of the file

@@ -20,12 +20,13 @@ use crate::shape::RECORD;
 /// Names the form of the bytes, and not the version of this program. Change it when the same rows make other
 /// bytes.
 pub(super) const CREATED_BY: &str = "loghold sealer 5";
+pub(super) const SHAPED_CREATED_BY: &str = "loghold sealer 6";
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.
 const ROW_GROUP_ROWS: usize = 64 << 10;
 const PAGE_ROWS: usize = 8 << 10;
 /// For columns of texts that rarely repeat, such as hashes. In pages over 256 KiB Zstandard searches less
 /// thoroughly, and saves 6 % less.
-const TEXT_PAGE_ROWS: usize = 4 << 10;
+pub(super) const TEXT_PAGE_ROWS: usize = 4 << 10;
 /// Large payloads end a row group earlier, so that a reader can decode one in memory.
 const ROW_GROUP_BYTES: usize = 128 << 20;
 /// Compresses as well as level 3, in two thirds of the time.
@@ -44,10 +45,12 @@ const EXAMINED_BYTES: usize = 256 << 10;
 const LIST_PAGE_BYTES: usize = 128 << 10;
 /// The rows in a row group of a table that shapes itself. An engine tests a condition once for each entry of a group's
 /// dictionary, and with half as many rows a search in texts takes a third longer.
-const SHAPED_GROUP_ROWS: usize = 128 << 10;
+pub(super) const SHAPED_GROUP_ROWS: usize = 128 << 10;
+/// Its writer and its readers have a row group in memory.
+const SHAPED_GROUP_BYTES: usize = 24 << 20;
 /// For the columns of such a table whose values rarely repeat. A higher level finds hardly more in them.
 const SHAPED_ZSTD_LEVEL: i32 = 1;
-/// A short file with more columns gets no dictionaries. The writer takes 72 KiB for each one, however few rows it has.
+/// A short file with more columns gets no dictionaries. Making one takes longer than writing its few rows.
 const WIDE_COLUMNS: usize = 256;
 /// Numbers get a dictionary if there seem to be no more different ones than this: a quarter of a row group.
 const NUMBERS_MAX: f64 = 32_768.0;
@@ -82,7 +85,9 @@ pub(super) fn properties_of_shape(
     first: Option<&RecordBatch>,
 ) -> Result<WriterProperties, ParquetError> {
     let mut properties = common_properties()?
+        .set_created_by(SHAPED_CREATED_BY.to_owned())
         .set_max_row_group_row_count(Some(SHAPED_GROUP_ROWS))
+        .set_max_row_group_bytes(Some(SHAPED_GROUP_BYTES))
         .set_column_dictionary_enabled(RECORD.into(), false)
         .set_column_encoding(RECORD.into(), Encoding::DELTA_BINARY_PACKED);
     let fields = schema.flattened_fields();

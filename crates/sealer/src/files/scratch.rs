@@ -7,13 +7,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use budget::Budget;
 use bytes::Bytes;
 use host::Disk;
+
+use crate::files::work::WorkGuard;
 
 /// Room for the files of unsealed records, for the descriptions of tables, and for merged files until they are
 /// finished. Nothing in it outlives the process. Cloning is cheap, and all clones share one budget.
 #[derive(Clone, Debug)]
-pub struct Scratch(Arc<Room>);
+pub struct Scratch {
+    files: Arc<Room>,
+    /// For the jobs that make files.
+    memory: budget::Room,
+    guard: Option<Arc<dyn WorkGuard>>,
+}
 
 #[derive(Debug)]
 struct Room {
@@ -63,31 +71,52 @@ impl Scratch {
 
     fn new(memory_bytes_max: u64, disk: Option<Disk>) -> Scratch {
         let (memory_bytes, disk_bytes, written) = Default::default();
-        Scratch(Arc::new(Room { memory_bytes_max, disk, memory_bytes, disk_bytes, written }))
+        let files = Arc::new(Room { memory_bytes_max, disk, memory_bytes, disk_bytes, written });
+        Scratch { files, memory: Budget::default().tables, guard: None }
+    }
+
+    /// Lets the jobs that make files take their memory from a room, and wait for it.
+    #[must_use]
+    pub fn within(self, memory: &budget::Room) -> Scratch {
+        Scratch { memory: memory.clone(), ..self }
+    }
+
+    /// Returns the same room for the jobs of one table.
+    #[must_use]
+    pub fn guarded_by(&self, guard: Arc<dyn WorkGuard>) -> Scratch {
+        Scratch { guard: Some(guard), ..self.clone() }
+    }
+
+    pub(crate) fn memory(&self) -> &budget::Room {
+        &self.memory
+    }
+
+    pub(crate) fn guard(&self) -> Option<&dyn WorkGuard> {
+        self.guard.as_deref()
     }
 
     /// Returns how many bytes are in memory.
     pub fn memory_bytes(&self) -> u64 {
-        self.0.memory_bytes.load(Ordering::Relaxed)
+        self.files.memory_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how many bytes are on the disk.
     pub fn disk_bytes(&self) -> u64 {
-        self.0.disk_bytes.load(Ordering::Relaxed)
+        self.files.disk_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how much room its disk has, or 0.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.0.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
+        self.files.disk.as_ref().and_then(|disk| disk.space().ok()).map_or(0, |space| space.free)
     }
 
     /// Returns whether the memory is beyond its budget, which only happens without a disk.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.0.disk.is_none() && self.memory_bytes() > self.0.memory_bytes_max
+        self.files.disk.is_none() && self.memory_bytes() > self.files.memory_bytes_max
     }
 
     pub(crate) fn keep(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let (room, len) = (Arc::clone(&self.0), bytes.len() as u64);
+        let (room, len) = (Arc::clone(&self.files), bytes.len() as u64);
         let fits = room.memory_bytes.fetch_add(len, Ordering::Relaxed) + len <= room.memory_bytes_max;
         if fits || room.disk.is_none() {
             // The caller's buffer may be much larger than its content, and the budget would not notice.
@@ -100,14 +129,21 @@ impl Scratch {
 
     /// Fails if there is no disk.
     pub(crate) fn keep_on_disk(&self, bytes: &[u8]) -> io::Result<Blob> {
-        let (room, len) = (Arc::clone(&self.0), bytes.len() as u64);
-        let disk = self.0.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let (room, len) = (Arc::clone(&self.files), bytes.len() as u64);
+        let disk = self.files.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         room.disk_bytes.fetch_add(len, Ordering::Relaxed);
         let name = PathBuf::from(room.written.fetch_add(1, Ordering::Relaxed).to_string());
         // It exists before the write, so that a file that fails halfway is removed.
         let stored = Stored { room, len, content: Content::OnDisk(name.clone()) };
         disk.create_file(&name)?.write_all_at(bytes, 0)?;
         Ok(Blob(Arc::new(stored)))
+    }
+}
+
+/// Without a disk, and without any bound.
+impl Default for Scratch {
+    fn default() -> Scratch {
+        Scratch::in_memory(u64::MAX)
     }
 }
 

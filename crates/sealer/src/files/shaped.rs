@@ -11,11 +11,20 @@ use bytes::Bytes;
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 use rtrans::{Record, RecordRef};
 
-use crate::files::parquet_file::{Encoder, reader, unread};
+use crate::files::front::Front;
+use crate::files::parquet_file::{Encoder, is_wide, reader_of_shape, unread};
+use crate::files::scratch::Scratch;
+use crate::files::work::{Job, Work};
 use crate::shape::{Rebuilder, Rows, Shape, conform};
 
 /// The version of such a chunk's manifest.
 pub(crate) const VERSION: u32 = 2;
+
+/// The memory for a longer record is taken before it is read.
+const LONG_RECORD_BYTES: usize = 16 << 10;
+
+/// The first bytes of a file, and its rest with the number of its rows.
+pub(crate) type Encoded = (Front, (Bytes, u64));
 
 /// The shape of a store's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +62,7 @@ impl Shaped {
         rows: Bytes,
     ) -> Result<impl Iterator<Item = Result<Vec<Record>, Error>> + use<>, Error> {
         let own = self.clone();
-        Ok(reader(&self.file, rows)?.map(move |rows| {
+        Ok(reader_of_shape(&self.file, rows)?.0.map(move |rows| {
             let records = rows.and_then(|rows| Rebuilder::new(&own.shape, &rows)?.records());
             records.map_err(|error| unread(&own.file, error))
         }))
@@ -66,28 +75,53 @@ impl Shaped {
     /// not be kept in memory.
     pub(crate) fn encode<T>(
         &self,
-        mut feed: impl FnMut(&mut Filling<'_>) -> Result<T, Error>,
-    ) -> Result<((Bytes, u64), Shaped, T), Error> {
-        let mut schema = None;
-        for _ in 0..2 {
-            let (rows, is_final) = (Rows::new(Shape::clone(&self.shape)), schema.is_some());
-            let mut filling =
-                Filling { file: &self.file, rows, schema, is_final, encoder: None, is_stale: false };
-            let result = feed(&mut filling)?;
-            filling.hand_over(true)?;
-            let shape = filling.rows.into_shape();
-            schema = Some(shape.file_schema());
-            if let Some(encoder) = filling.encoder.filter(|_| filling.schema == schema) {
-                return Ok((encoder.finish()?, Shaped { shape: shape.into(), ..self.clone() }, result));
+        (scratch, job): (&Scratch, Job),
+        mut feed: impl FnMut(&mut Filling<'_, '_>) -> Result<T, Error>,
+    ) -> Result<(Encoded, Shaped, T), Error> {
+        let (((mut front, rest), shaped, result), share) = scratch.work(job, |work| {
+            let mut schema = None;
+            for _ in 0..2 {
+                let (rows, is_final) = (Rows::new(Shape::clone(&self.shape)), schema.is_some());
+                let (file, (encoder, is_stale, encoder_bytes, read_bytes)) = (&self.file, Default::default());
+                let mut filling = Filling {
+                    file,
+                    work,
+                    job,
+                    rows,
+                    schema,
+                    is_final,
+                    encoder,
+                    is_stale,
+                    encoder_bytes,
+                    read_bytes,
+                };
+                let result = feed(&mut filling)?;
+                filling.hand_over(true)?;
+                let shape = filling.rows.into_shape();
+                schema = Some(shape.file_schema());
+                if let Some(encoder) = filling.encoder.filter(|_| filling.schema == schema) {
+                    return Ok((
+                        encoder.finish_after_front()?,
+                        Shaped { shape: shape.into(), ..self.clone() },
+                        result,
+                    ));
+                }
             }
-        }
-        Err(Error::Store { what: "the records changed while they were read".to_owned(), is_transient: true })
+            Err(Error::Store {
+                what: "the records changed while they were read".to_owned(),
+                is_transient: true,
+            })
+        })?;
+        front.hold(share, rest.0.len());
+        Ok(((front, rest), shaped, result))
     }
 }
 
 /// A file while records are added to it.
-pub(crate) struct Filling<'a> {
+pub(crate) struct Filling<'a, 's> {
     file: &'a str,
+    work: &'a mut Work<'s>,
+    job: Job,
     rows: Rows,
     /// That of the first rows, unless an earlier try has found the final one.
     schema: Option<SchemaRef>,
@@ -95,40 +129,68 @@ pub(crate) struct Filling<'a> {
     encoder: Option<Encoder>,
     /// Whether rows had another schema than the file.
     is_stale: bool,
+    /// The memory of the encoder, and of the chunk that is being read.
+    encoder_bytes: usize,
+    read_bytes: usize,
 }
 
-impl Filling<'_> {
+impl Filling<'_, '_> {
     pub(crate) fn add(&mut self, record: RecordRef<'_>) -> Result<(), Error> {
+        if self.rows.is_full_for(record.bytes) {
+            self.hand_over(false)?;
+        }
+        if record.bytes.len() > LONG_RECORD_BYTES {
+            self.need(Rows::memory_bytes_for(record.bytes))?;
+        }
         self.rows.add(record);
+        self.need(0)?;
         if self.rows.is_full() { self.hand_over(false) } else { Ok(()) }
     }
 
-    /// Adds the [records of a chunk](Shaped::records).
-    pub(crate) fn add_all(
-        &mut self,
-        all: impl Iterator<Item = Result<Vec<Record>, Error>>,
-    ) -> Result<(), Error> {
-        for records in all {
-            for Record { id, type_no, appended_at, bytes } in records? {
+    #[inline]
+    fn need(&mut self, more: usize) -> Result<(), Error> {
+        self.work.need(self.rows.memory_bytes() + self.encoder_bytes + self.read_bytes + more)
+    }
+
+    /// Adds the records of a chunk with this shape.
+    pub(crate) fn add_chunk(&mut self, store: &Store, chunk: &Manifest, own: &Shaped) -> Result<(), Error> {
+        self.need(usize::try_from(chunk.bytes()).unwrap_or(0))?;
+        let (reader, memory) = reader_of_shape(&own.file, store.read_file(chunk, &own.file)?)?;
+        self.need(memory)?;
+        for rows in reader {
+            let rows = rows.map_err(|error| unread(&own.file, error))?;
+            // Its records are in memory too.
+            self.read_bytes = memory + 3 * rows.get_array_memory_size();
+            self.need(0)?;
+            let records = Rebuilder::new(&own.shape, &rows).and_then(|rows| rows.records());
+            for Record { id, type_no, appended_at, bytes } in
+                records.map_err(|error| unread(&own.file, error))?
+            {
                 self.add(RecordRef { id, type_no, appended_at, bytes: &bytes })?;
             }
         }
+        self.read_bytes = 0;
         Ok(())
     }
 
     fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
         let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
+        let rows_bytes = self.rows.memory_bytes() + self.read_bytes;
         let rows = self.rows.take().map_err(unmade)?;
         let schema = self.schema.get_or_insert_with(|| rows.schema());
         self.is_stale |= !self.is_final && schema != rows.schema_ref();
         if self.is_stale {
-            self.encoder = None;
+            (self.encoder, self.encoder_bytes) = (None, 0);
             return Ok(());
         }
-        let encoder = self
-            .encoder
-            .get_or_insert_with(|| Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last));
-        encoder.add(&conform(&rows, schema).map_err(unmade)?)
+        let encoder = self.encoder.get_or_insert_with(|| {
+            let front = Front::new(Some(self.work.scratch.clone()).filter(|_| self.job.is_stored()));
+            Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_front(front)
+        });
+        self.work.need(rows_bytes + encoder.memory_bytes())?;
+        encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(unmade)? })?;
+        self.encoder_bytes = encoder.memory_bytes();
+        self.work.need(self.encoder_bytes + self.read_bytes)
     }
 }
 

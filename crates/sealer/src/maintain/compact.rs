@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 
+use crate::files::scratch::Scratch;
 use crate::maintain::appended::Appended;
 use crate::maintain::limits::Limits;
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike};
@@ -71,10 +72,12 @@ pub fn compact_each(
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
                 let summary = Appended::default().of_merge(&chain, &run.chunks)?;
-                report(match run.rewrite((plan, None), &mut chain, Without::Nothing, summary)? {
-                    Rewritten::As(manifest) => Compacted::Merged(manifest),
-                    _ => Compacted::Overtaken(first.first_block..=last.last_block),
-                });
+                report(
+                    match run.rewrite((plan, &Scratch::default()), &mut chain, Without::Nothing, summary)? {
+                        Rewritten::As(manifest) => Compacted::Merged(manifest),
+                        _ => Compacted::Overtaken(first.first_block..=last.last_block),
+                    },
+                );
             }
         }
     }

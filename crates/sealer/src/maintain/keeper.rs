@@ -20,7 +20,7 @@ use crate::seal::pinning::{abandon, take_back_pin};
 use crate::seal::publishing::RACES_MAX;
 use crate::seal::resume_point::expect_dataset;
 
-/// The size of a finished chunk at most. A merge makes it in memory.
+/// The size of a finished chunk at most.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
 
 /// The least and the most time between two epochs while there is a reason for one.
@@ -43,7 +43,7 @@ pub struct Keeper {
     upkeep: Upkeep,
     chain: ManifestChain,
     clock: Clock,
-    scratch: Option<Scratch>,
+    scratch: Scratch,
     /// Whether the store was found to have the plan's dataset, and all its manifests.
     is_checked: bool,
     graces: Graces,
@@ -102,10 +102,10 @@ impl Keeper {
         }
     }
 
-    /// Lets the merged file of a table that shapes itself grow on the disk of this room, and not in memory.
+    /// Takes its memory from this room. The merged file of a table that shapes itself grows on the room's disk.
     #[must_use]
     pub fn with_scratch(self, scratch: &Scratch) -> Keeper {
-        Keeper { scratch: Some(scratch.clone()), ..self }
+        Keeper { scratch: scratch.clone(), ..self }
     }
 
     /// Takes another grace, or other bounds.
@@ -172,7 +172,7 @@ impl Keeper {
         let done = self.catch_up().and_then(|()| work(self));
         if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
             let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
-            *self = Keeper { scratch: self.scratch.take(), ..new };
+            *self = Keeper { scratch: self.scratch.clone(), ..new };
         }
         done
     }
@@ -222,7 +222,7 @@ impl Keeper {
         let (_, since) =
             *self.pin.insert(known.filter(|(before, _)| *before == newest).unwrap_or((newest, now)));
         if now.saturating_sub(since) >= PIN_STILL_MAX && !abandon(&mut self.chain, &self.clock)? {
-            take_back_pin(&self.plan, &mut self.chain)?;
+            take_back_pin(&self.plan, &mut self.chain, &self.scratch)?;
         }
         Ok(is_pin_under_way(&self.chain))
     }
@@ -314,25 +314,26 @@ impl Keeper {
         let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
         let Some(merge) = failure.map_or(Ok(merge), Err)? else { return Ok(None) };
         let chunks = live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
-        let runs = Run::split(chain, chunks)?;
-        let [run] = runs.as_slice() else {
+        let mut runs = Run::split(chain, chunks)?;
+        let [run] = runs.as_mut_slice() else {
             self.apart.extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
             return Ok(Some(None));
         };
-        let summary = self.appended.of_merge(chain, &run.chunks)?;
-        let summary =
-            summary.map(|own| Summary { tier: if merge.is_last { LAST_TIER } else { own.tier }, ..own });
-        Ok(Some(
-            match run.rewrite(
-                (&self.plan, self.scratch.as_ref()),
-                &mut self.chain,
-                Without::Nothing,
-                summary,
-            )? {
-                Rewritten::As(merged) => Some(*merged),
-                Rewritten::Needless | Rewritten::Overtaken => None,
-            },
-        ))
+        let mut is_last = merge.is_last;
+        run.is_bounded = true;
+        loop {
+            let summary = self.appended.of_merge(&self.chain, &run.chunks)?;
+            let summary =
+                summary.map(|own| Summary { tier: if is_last { LAST_TIER } else { own.tier }, ..own });
+            match run.rewrite((&self.plan, &self.scratch), &mut self.chain, Without::Nothing, summary)? {
+                Rewritten::As(merged) => return Ok(Some(Some(*merged))),
+                Rewritten::Needless | Rewritten::Overtaken => return Ok(Some(None)),
+                Rewritten::TooLong(taken) => {
+                    run.chunks.truncate(taken);
+                    is_last = true;
+                }
+            }
+        }
     }
 
     fn try_erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
@@ -360,10 +361,10 @@ impl Keeper {
         let (rows, chunks) = (rows_in([&chunk]), vec![chunk]);
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
-        Ok(match run.rewrite((&self.plan, self.scratch.as_ref()), &mut self.chain, without, summary)? {
+        Ok(match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {
             Rewritten::As(left) => Some(rows.saturating_sub(rows_in([&*left]))),
             Rewritten::Needless => Some(0),
-            Rewritten::Overtaken => None,
+            Rewritten::Overtaken | Rewritten::TooLong(_) => None,
         })
     }
 }

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use chunk_store::{Error, Join, Manifest, ManifestChain, Origin, Store};
 use rtrans::{Reader, RecordRef, TransId};
 
-use crate::files::front::Front;
+use crate::files::scratch::Scratch;
 use crate::files::shaped::{Filling, Shaped, generation, is_pin_under_way, is_torn};
+use crate::files::work::Job;
 use crate::maintain::appended::Appended;
 use crate::maintain::rewrite::rows_in;
 use crate::plan::Plan;
-use crate::seal::publishing::Draft;
+use crate::seal::publishing::{Draft, put_files};
 use crate::seal::sealing::{set_id_and_path, with_shape};
 use crate::shape::Shape;
 
@@ -26,6 +27,7 @@ pub struct Mender<'a> {
     erased: &'a [u64],
     /// No record up to this one gets a row, because nobody knows which of them were erased.
     doubted_upto: u64,
+    scratch: Scratch,
 }
 
 /// The rows of a new chunk, in their order.
@@ -52,7 +54,20 @@ impl<'a> Mender<'a> {
             Err(Error::Damaged { .. } | Error::Halted(_)) => false,
             joined => joined? == Join::At(next) && !is_pin_under_way(&chain) && !is_torn(&chain),
         };
-        Ok(is_fit.then_some(Mender { plan, log, chain, erased: &[], doubted_upto: 0 }))
+        Ok(is_fit.then_some(Mender {
+            plan,
+            log,
+            chain,
+            erased: &[],
+            doubted_upto: 0,
+            scratch: Scratch::default(),
+        }))
+    }
+
+    /// Takes its memory from this room.
+    #[must_use]
+    pub fn with_scratch(self, scratch: &Scratch) -> Mender<'a> {
+        Mender { scratch: scratch.clone(), ..self }
     }
 
     /// Leaves out these records, which are in order, and all records up to `doubted_upto`.
@@ -137,36 +152,37 @@ impl<'a> Mender<'a> {
     fn replace(&mut self, run: &[Manifest], pieces: &[Piece<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
         let Some((shaped, is_final)) = self.shape_for(last)? else { return Ok(false) };
-        let (rows, after, ()) =
-            shaped.encode(|filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
+        let job = (&self.scratch, Job::Mend(first.first_transid));
+        let ((front, rows), after, ()) =
+            shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
         // A new column would get a field id that a later chunk has given to another.
         if is_final && after.shape.file_schema() != shaped.shape.file_schema() {
             return Ok(false);
         }
         let mut manifest =
             Manifest { first_block: first.first_block, first_transid: first.first_transid, ..last.clone() };
-        let files =
-            with_shape(&mut manifest, &Front::default(), rows, if is_final { &shaped } else { &after });
+        let files = with_shape(&mut manifest, &front, rows, if is_final { &shaped } else { &after });
         set_id_and_path(self.plan, &mut manifest, 0)?;
         if manifest.chunk == last.chunk {
             // These are the very bytes that were lost, so they take their old names.
             let store = self.chain.store();
-            files
-                .into_iter()
-                .try_for_each(|(file, bytes)| store.place().put(&last.object_name(&file), bytes))?;
+            put_files(store, last, &files, &front)?;
             return store.verify(last).map(|()| true);
         }
         let summary = Appended::default().of_merge(&self.chain, run)?;
-        Ok(Draft::new(manifest, files, summary).replace(self.plan, &mut self.chain, run)?.is_some())
+        Ok(Draft::new(manifest, files, summary)
+            .with_front(front)
+            .replace(self.plan, &mut self.chain, run)?
+            .is_some())
     }
 
-    fn add(&self, piece: &Piece<'_>, filling: &mut Filling<'_>) -> Result<(), Error> {
+    fn add(&self, piece: &Piece<'_>, filling: &mut Filling<'_, '_>) -> Result<(), Error> {
         let chunk = match piece {
             Piece::FromLog(ids) => return self.each_record(ids.clone(), &mut |record| filling.add(record)),
             Piece::Whole(chunk) => chunk,
         };
         let Some(own) = Shaped::of(self.chain.store(), chunk)? else { return Ok(()) };
-        filling.add_all(own.records(self.chain.store().read_file(chunk, &own.file)?)?)
+        filling.add_chunk(self.chain.store(), chunk, &own)
     }
 
     /// Returns the shape to make a chunk's rows with, and whether that is the shape after these rows.

@@ -5,8 +5,9 @@ use host::Clock;
 use rtrans::{Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
-use crate::files::front::Front;
+use crate::files::scratch::Scratch;
 use crate::files::shaped::{Shaped, shown_chunks};
+use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::sealing::{set_id_and_path, with_shape};
@@ -36,8 +37,9 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
             replaces: Vec::new(),
             ..head.clone()
         };
-        let (rows, shaped, ()) = shaped.encode(|_| Ok(()))?;
-        let files = with_shape(&mut manifest, &Front::default(), rows, &shaped);
+        let job = (&Scratch::default(), Job::Mend(manifest.first_transid));
+        let ((front, rows), shaped, ()) = shaped.encode(job, |_| Ok(()))?;
+        let files = with_shape(&mut manifest, &front, rows, &shaped);
         set_id_and_path(plan, &mut manifest, 0)?;
         let summary = Summary { appended_ms: [unix_ms(clock.wall()); 2], ..Summary::default() };
         let mut draft = Draft::new(manifest, files, Some(summary));

@@ -15,10 +15,13 @@ use chunk_store::{Error, Manifest, ManifestChain, Summary};
 use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::parquet_file::{self, Encoder, PORTION_BYTES, PORTION_ROWS, rows_of, unread};
+use crate::files::parquet_file::{
+    self, Encoder, PORTION_BYTES, PORTION_ROWS, is_wide, reader_of_shape, rows_of, unread,
+};
 use crate::files::removed::unless_removed;
 use crate::files::scratch::Scratch;
 use crate::files::shaped::{Shaped, generation, tables_of};
+use crate::files::work::{Job, Work};
 use crate::plan::{Plan, TRANSID};
 use crate::rows::tables::Filled;
 use crate::seal::encoding::{Encoding, Files};
@@ -34,7 +37,13 @@ pub(crate) struct Run {
     columns: Columns,
     /// Read after the chunks were published, so it has every column that they have numbered.
     field_ids: FieldIds,
+    /// Whether it may turn out [too long](Rewritten::TooLong).
+    pub(crate) is_bounded: bool,
 }
+
+/// A merged file takes no further chunk when its footer has so many entries. Its writer and each of its readers have all
+/// of them in memory.
+const COLUMN_CHUNKS_MAX: usize = 24 << 10;
 
 /// The columns of each file.
 type Columns = BTreeMap<String, SchemaRef>;
@@ -54,6 +63,8 @@ pub(crate) enum Rewritten {
     As(Box<Manifest>),
     /// It is one chunk, and has none of the rows to leave out.
     Needless,
+    /// So many of its chunks fill a file already.
+    TooLong(usize),
     /// Another writer has replaced or dropped one of the chunks first.
     Overtaken,
 }
@@ -79,7 +90,12 @@ impl Run {
     pub(crate) fn split(chain: &ManifestChain, chunks: Vec<Manifest>) -> Result<Vec<Run>, Error> {
         // Within a generation, a field id keeps its type.
         if chunks.first().and_then(generation).is_some() {
-            return Ok(vec![Run { chunks, columns: Columns::new(), field_ids: FieldIds::default() }]);
+            return Ok(vec![Run {
+                chunks,
+                columns: Columns::new(),
+                field_ids: FieldIds::default(),
+                is_bounded: false,
+            }]);
         }
         let (field_ids, mut runs) = (FieldIds::of(chain)?, Vec::<Run>::new());
         for chunk in chunks {
@@ -98,7 +114,12 @@ impl Run {
                     run.chunks.push(chunk);
                     run.columns = all;
                 }
-                None => runs.push(Run { chunks: vec![chunk], columns: own, field_ids: field_ids.clone() }),
+                None => runs.push(Run {
+                    chunks: vec![chunk],
+                    columns: own,
+                    field_ids: field_ids.clone(),
+                    is_bounded: false,
+                }),
             }
         }
         Ok(runs)
@@ -107,7 +128,7 @@ impl Run {
     /// Makes the new chunk, and publishes it. The summary gets its ranges here.
     pub(crate) fn rewrite(
         &self,
-        (plan, scratch): (&Plan, Option<&Scratch>),
+        (plan, scratch): (&Plan, &Scratch),
         chain: &mut ManifestChain,
         without: Without<'_>,
         summary: Option<Summary>,
@@ -120,16 +141,25 @@ impl Run {
         let (first_block, first_transid) = (first.first_block, first.first_transid);
         let mut manifest = Manifest { first_block, first_transid, gaps: gaps(&self.chunks), ..last.clone() };
         let mut sieve = Sieve { without, left_out: 0 };
-        let files = match generation(last) {
-            Some(_) => self.encode_shaped(chain, &mut sieve, &mut manifest, Front::new(scratch.cloned())),
-            None => self.encode(chain, &mut sieve, &mut manifest).map(|files| (Front::default(), files)),
-        };
-        let (front, files) = match files {
+        let files = scratch.work(Job::Merge(first_transid), |work| {
+            sieve.left_out = 0;
+            if generation(last).is_some() {
+                return self.encode_shaped(chain, &mut sieve, &mut manifest, work);
+            }
+            // The files of a plan are read whole, and made in memory.
+            let bytes: u64 = self.chunks.iter().map(Manifest::bytes).sum();
+            work.need(usize::try_from(2 * bytes).unwrap_or(usize::MAX).saturating_add(4 * PORTION_BYTES))?;
+            self.encode(chain, &mut sieve, &mut manifest).map(|files| Ok((Front::default(), files)))
+        });
+        let ((mut front, files), share) = match files {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
                 return Ok(Rewritten::Overtaken);
             }
-            files => files?,
+            Err(error) => return Err(error),
+            Ok((Err(taken), _)) => return Ok(Rewritten::TooLong(taken)),
+            Ok((Ok(files), share)) => (files, share),
         };
+        front.hold(share, files.iter().map(|(_, bytes)| bytes.len()).sum());
         let rows = rows_in([&manifest]) + sieve.left_out;
         if rows != rows_in(&self.chunks) {
             // The count in a manifest may be damaged. The files have matched their digests, so they decide.
@@ -151,40 +181,57 @@ impl Run {
         files.map(|(chunk, file)| Ok(rows_of(&parquet_file::footer(chain.store(), chunk, file)?))).sum()
     }
 
-    /// Encodes the rows of a table that shapes itself. Their columns are matched by field id, and twins stay.
+    /// Encodes the rows of a table that shapes itself. Their columns are matched by field id, and twins stay. The inner error
+    /// is the number of chunks that have filled the file.
     fn encode_shaped(
         &self,
         chain: &ManifestChain,
         sieve: &mut Sieve<'_>,
         manifest: &mut Manifest,
-        front: Front,
-    ) -> Result<(Front, Files), Error> {
+        work: &mut Work<'_>,
+    ) -> Result<Result<(Front, Files), usize>, Error> {
         let shaped = Shaped::of(chain.store(), manifest)?;
         let shaped = shaped
             .ok_or_else(|| Error::damaged(&manifest.path, "it has a shape, and a manifest of version 1"))?;
         let (file, schema) = (&shaped.file, shaped.shape.file_schema());
+        let (is_wide, front) = (is_wide(&schema), Front::new(Some(work.scratch.clone())));
         let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);
         // The first rows decide how the columns are written, so those of small chunks are added together.
-        let (mut waiting, mut size) = (Vec::new(), (0, 0));
-        let mut hand_over = |waiting: Vec<RecordBatch>| {
-            encoder.add(&join_batches(&schema, &waiting).map_err(|error| unread(file, error))?)
+        let (mut waiting, mut size) = (Vec::<RecordBatch>::new(), (0, 0));
+        let hand_over = |encoder: &mut Encoder, waiting: Vec<RecordBatch>| {
+            let own = waiting.first().map_or(&schema, RecordBatch::schema_ref);
+            encoder.add(&join_batches(own, &waiting).map_err(|error| unread(file, error))?)
         };
-        for chunk in &self.chunks {
-            for rows in parquet_file::reader(file, chain.store().read_file(chunk, file)?)? {
-                let rows = rows.and_then(|rows| sieve.sift(conform(&rows, &schema)?, RECORD));
+        for (taken, chunk) in self.chunks.iter().enumerate() {
+            if self.is_bounded && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
+                return Ok(Err(taken));
+            }
+            work.need(encoder.memory_bytes() + size.1 + usize::try_from(chunk.bytes()).unwrap_or(0))?;
+            let (reader, reading) = reader_of_shape(file, chain.store().read_file(chunk, file)?)?;
+            work.need(encoder.memory_bytes() + size.1 + reading)?;
+            for rows in reader {
+                let rows = rows.and_then(|rows| {
+                    sieve.sift(if is_wide { rows } else { conform(&rows, &schema)? }, RECORD)
+                });
                 let rows = rows.map_err(|error| unread(&chunk.object_name(file), error))?;
+                work.need(encoder.memory_bytes() + reading + 3 * (size.1 + rows.get_array_memory_size()))?;
+                if waiting.first().is_some_and(|first| first.schema_ref() != rows.schema_ref()) {
+                    size = (0, 0);
+                    hand_over(&mut encoder, mem::take(&mut waiting))?;
+                }
                 size = (size.0 + rows.num_rows(), size.1 + rows.get_array_memory_size());
                 waiting.push(rows);
                 if size.0 >= PORTION_ROWS || size.1 >= PORTION_BYTES {
                     size = (0, 0);
-                    hand_over(mem::take(&mut waiting))?;
+                    hand_over(&mut encoder, mem::take(&mut waiting))?;
                 }
             }
         }
-        hand_over(waiting)?;
+        hand_over(&mut encoder, waiting)?;
+        work.need(encoder.memory_bytes())?;
         let (front, rest) = encoder.finish_after_front()?;
         let files = with_shape(manifest, &front, rest, &shaped);
-        Ok((front, files))
+        Ok(Ok((front, files)))
     }
 
     /// Encodes the rows of all chunks by file. Each file has all columns that it has in any of the chunks.

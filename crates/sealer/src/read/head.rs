@@ -9,6 +9,7 @@ use rtrans::{Place, Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::scratch::Scratch;
+use crate::files::work::Job;
 use crate::iceberg::dataset::PartFiles;
 use crate::plan::Plan;
 use crate::read::objects::unkept;
@@ -204,8 +205,8 @@ impl Ground {
         let base = Base { resume: self.resume.moved_to(first), ..self.base() };
         let walk =
             walk_before.clone().map_or_else(|| base.walk_to(&self.plan, log, last).map(Walk::lenient), Ok)?;
-        let Made { mut manifest, last, files, trial, walk, .. } =
-            make_from(&self.plan, &self.field_ids, log, (&base, walk), last)?;
+        let Made { mut manifest, last, files, trial, walk, front: _memory, .. } =
+            make_from(&self.plan, &self.field_ids, log, (&base, walk), last, (scratch, Job::Part))?;
         // In SQD's layout a name has the hash of the last block, which does not change with each record.
         manifest.last_hash = None;
         let top = self.top.unwrap_or(manifest.first_block);

@@ -5,19 +5,21 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
-use arrow_array::{Array, ArrayRef, RecordBatch};
-use arrow_schema::{DataType, Fields, Schema};
+use arrow_array::{Array, ArrayRef, ListArray, RecordBatch, StructArray};
+use arrow_buffer::{ArrowNativeType, OffsetBuffer};
+use arrow_schema::{ArrowError, DataType, Fields, Schema, SchemaRef};
 use bytes::Bytes;
 use chunk_store::{Error, Manifest, Store};
-use parquet::arrow::arrow_reader::{
-    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
-};
+use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
 use serde_json::Value;
 
-use crate::files::parquet_file::{footer, unread};
+use crate::files::pages;
+use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
+use crate::files::scratch::Scratch;
+use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
 use crate::read::objects::unkept;
 use crate::read::stored_rows::value;
@@ -46,6 +48,23 @@ impl Dataset {
     /// # Errors
     /// [`Error::Store`]; [`Error::Damaged`] for a file that is missing or cannot be read.
     pub fn newest_rows(&self, store: &Store, count: usize) -> Result<NewestRows, Error> {
+        self.newest_rows_within(&Scratch::default(), store, count)
+    }
+
+    /// Like [`Dataset::newest_rows`], with the memory of this room.
+    ///
+    /// # Errors
+    /// Those of [`Dataset::newest_rows`].
+    pub fn newest_rows_within(
+        &self,
+        scratch: &Scratch,
+        store: &Store,
+        count: usize,
+    ) -> Result<NewestRows, Error> {
+        scratch.work(Job::Peek, |work| self.read_newest(work, store, count)).map(|(rows, _)| rows)
+    }
+
+    fn read_newest(&self, work: &mut Work<'_>, store: &Store, count: usize) -> Result<NewestRows, Error> {
         let Some(shaped) = &self.shaped else { return Ok(NewestRows::default()) };
         let (file, schema) = (&shaped.file, Arc::new(Schema::new(shaped.shape.table_fields())));
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
@@ -53,65 +72,116 @@ impl Dataset {
         let (mut unsealed, mut chunks) = (unsealed, self.chunks.iter().rev().filter(has_rows));
         let mut newest = NewestRows::default();
         while let Some(wanted) = count.checked_sub(newest.rows.len()).filter(|wanted| *wanted > 0) {
-            let batches = if let Some((_, blob)) = unsealed.next() {
+            let mut earlier = if let Some((_, blob)) = unsealed.next() {
+                work.need(usize::try_from(blob.len()).unwrap_or(0))?;
                 let bytes = blob.read(0..blob.len()).map_err(|error| unkept(&error))?;
                 let footer = ParquetMetaDataReader::new()
                     .parse_and_finish(&bytes)
                     .map_err(|error| unread(file, error))?;
-                last_rows(file, footer, wanted, |_| Ok(RowGroup(0, bytes.clone())))?
+                last_rows(work, (file, footer), (&schema, wanted), |_| Ok(RowGroup(0, bytes.clone())))?
             } else if let Some(chunk) = chunks.next() {
                 let name = chunk.object_name(file);
-                last_rows(&name, footer(store, chunk, file)?, wanted, |range| {
+                last_rows(work, (&name, footer(store, chunk, file)?), (&schema, wanted), |range| {
                     let bytes = store.place().get_part(&name, range.clone())?;
                     Ok(RowGroup(range.start, bytes.ok_or_else(|| Error::damaged(&name, "it is not there"))?))
                 })?
             } else {
                 break;
             };
-            for rows in batches {
-                newest.add(&conform(&rows, &schema).map_err(|error| unread(file, error))?);
-            }
+            newest.rows.append(&mut earlier.rows);
+            newest.columns = if earlier.columns.is_empty() { newest.columns } else { earlier.columns };
         }
         Ok(newest)
     }
 }
 
-/// Returns the last rows of a file, with the later batch first.
+/// Returns the last rows of a file, with the columns of a schema.
 fn last_rows(
-    name: &str,
-    footer: ParquetMetaData,
-    mut wanted: usize,
+    work: &mut Work<'_>,
+    (name, footer): (&str, ParquetMetaData),
+    (schema, wanted): (&SchemaRef, usize),
     read: impl Fn(Range<u64>) -> Result<RowGroup, Error>,
-) -> Result<Vec<RecordBatch>, Error> {
-    let known = ArrowReaderMetadata::try_new(Arc::new(footer), ArrowReaderOptions::new());
-    let (known, mut batches) = (known.map_err(|error| unread(name, error))?, Vec::new());
-    for (number, group) in known.metadata().row_groups().iter().enumerate().rev() {
-        if wanted == 0 {
-            break;
+) -> Result<NewestRows, Error> {
+    let (at_a_time, footer, mut newest) =
+        (batch_rows(&footer).min(wanted), Arc::new(footer), NewestRows::default());
+    for (number, group) in footer.row_groups().iter().enumerate().rev() {
+        let all = usize::try_from(group.num_rows()).unwrap_or(0);
+        let count = wanted.saturating_sub(newest.rows.len()).min(all);
+        if count == 0 {
+            continue;
         }
         let ranges = || group.columns().iter().map(ColumnChunkMetaData::byte_range);
         let start = ranges().map(|(start, _)| start).min().unwrap_or(0);
         let end = ranges().map(|(start, len)| start.saturating_add(len)).max().unwrap_or(0);
-        let rows = usize::try_from(group.num_rows()).unwrap_or(0);
-        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(read(start..end)?, known.clone());
-        let builder = builder.with_row_groups(vec![number]).with_offset(rows.saturating_sub(wanted));
-        // One batch has all the rows that are wanted.
-        let batch = builder.with_batch_size(wanted).build().map_err(|error| unread(name, error))?.next();
-        batches.extend(batch.transpose().map_err(|error| unread(name, error))?);
-        wanted = wanted.saturating_sub(rows);
+        let reading =
+            footer.memory_size() + usize::try_from(end - start).unwrap_or(0) + 2 * pages_bytes(group);
+        work.need(reading)?;
+        let last = RowSelection::from(vec![RowSelector::skip(all - count), RowSelector::select(count)]);
+        let reader = pages::reader(
+            read(start..end)?,
+            (Arc::clone(&footer), number..number + 1),
+            at_a_time,
+            Some(last),
+        );
+        let place = newest.rows.len();
+        for rows in reader.map_err(|error| unread(name, error))? {
+            let rows = rows.map_err(|error| unread(name, error))?;
+            work.need(reading + 2 * rows.get_array_memory_size())?;
+            newest.insert(place, &rows, schema).map_err(|error| unread(name, error))?;
+        }
     }
-    Ok(batches)
+    Ok(newest)
 }
 
 impl NewestRows {
-    /// Adds earlier rows.
-    fn add(&mut self, rows: &RecordBatch) {
-        let mut leaves = Vec::new();
+    /// Puts rows at a place, with the last one first.
+    fn insert(&mut self, place: usize, rows: &RecordBatch, schema: &SchemaRef) -> Result<(), ArrowError> {
+        let items = |column: &ArrayRef| items_in(column.as_ref());
+        if rows.num_rows() > 1 && rows.columns().iter().map(items).any(|items| items > CELL_CHARACTERS_MAX) {
+            return (0..rows.num_rows()).try_for_each(|row| self.insert(place, &rows.slice(row, 1), schema));
+        }
+        let columns = rows.columns().iter().map(shortened).collect::<Result<_, _>>()?;
+        let (rows, mut leaves) =
+            (conform(&RecordBatch::try_new(rows.schema(), columns)?, schema)?, Vec::new());
         find_leaves("", (rows.schema_ref().fields(), rows.columns()), &mut leaves);
         let cells = |row| leaves.iter().map(|(_, column)| cell(column, row)).collect();
-        self.rows.extend((0..rows.num_rows()).rev().map(cells));
+        self.rows.splice(place..place, (0..rows.num_rows()).rev().map(cells));
         self.columns = leaves.into_iter().map(|(name, _)| name).collect();
+        Ok(())
     }
+}
+
+/// Returns the most items that the lists at one place in a column have together.
+fn items_in(column: &dyn Array) -> usize {
+    match (column.as_struct_opt(), column.as_list_opt::<i32>()) {
+        (Some(all), _) => all.columns().iter().map(|field| items_in(field.as_ref())).max().unwrap_or(0),
+        (_, Some(list)) => list.values().len().max(items_in(list.values().as_ref())),
+        _ => 0,
+    }
+}
+
+/// Leaves out the items of lists that come after the end of a cell's text. The column has one row, or few items.
+fn shortened(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let nulls = column.nulls().cloned();
+    Ok(match column.data_type() {
+        DataType::Struct(fields) => {
+            let columns = column.as_struct().columns().iter().map(shortened).collect::<Result<_, _>>()?;
+            Arc::new(StructArray::try_new(fields.clone(), columns, nulls)?)
+        }
+        DataType::List(field) => {
+            let (list, mut left) = (column.as_list::<i32>(), CELL_CHARACTERS_MAX);
+            let lengths = list.offsets().lengths().map(|len| {
+                let kept = len.min(left);
+                left -= kept;
+                kept
+            });
+            let offsets = OffsetBuffer::from_lengths(lengths.collect::<Vec<_>>());
+            let first = list.value_offsets().first().map_or(0, |first| first.as_usize());
+            let items = shortened(&list.values().slice(first, CELL_CHARACTERS_MAX - left))?;
+            Arc::new(ListArray::try_new(Arc::clone(field), offsets, items, nulls)?)
+        }
+        _ => ArrayRef::clone(column),
+    })
 }
 
 fn find_leaves(

@@ -17,6 +17,9 @@ use crate::files::scratch::{Blob, Scratch};
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::table::{IcebergTable, shared_name};
 
+/// A file on the disk is read in such pieces, because its reader may be slow.
+const PIECE_BYTES: usize = 64 << 10;
+
 /// The files of unsealed records, and the descriptions of tables, by their URLs. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Objects {
@@ -121,13 +124,14 @@ impl Objects {
     }
 
     /// Answers a request for the object `location`, if there is a file at its URL.
+    #[expect(clippy::unused_async, reason = "it is released as an async method")]
     pub async fn get(
         &self,
         url: &str,
         location: &Path,
         options: &GetOptions,
     ) -> Option<object_store::Result<GetResult>> {
-        Some(self.find(url)?.get(location, options).await)
+        Some(self.find(url)?.get(location, options))
     }
 }
 
@@ -143,21 +147,25 @@ impl Kept {
         }
     }
 
-    async fn get(self, location: &Path, options: &GetOptions) -> object_store::Result<GetResult> {
+    fn get(self, location: &Path, options: &GetOptions) -> object_store::Result<GetResult> {
         let failed = |source| object_store::Error::Generic { store: "scratch", source };
         let meta = self.meta(location);
         options.check_preconditions(&meta)?;
         let range = options.range.as_ref().map_or(Ok(0..meta.size), |range| range.as_range(meta.size));
         let range = range.map_err(|error| failed(error.into()))?;
         let (blob, wanted) = (self.blob, if options.head { 0..0 } else { range.clone() });
-        let read = if blob.is_on_disk() {
-            spawn_blocking(move || blob.read(wanted)).await?
+        let payload = GetResultPayload::Stream(if blob.is_on_disk() {
+            let read = move |start: u64| {
+                let (blob, piece) = (blob.clone(), start..wanted.end.min(start + PIECE_BYTES as u64));
+                async move {
+                    spawn_blocking(move || blob.read(piece)).await?.map_err(|error| failed(error.into()))
+                }
+            };
+            stream::iter(wanted.clone().step_by(PIECE_BYTES)).then(read).boxed()
         } else {
-            blob.read(wanted)
-        };
-        let bytes = read.map_err(|error| failed(error.into()))?;
+            stream::iter([blob.read(wanted).map_err(|error| failed(error.into()))]).boxed()
+        });
         let (attributes, extensions) = Default::default();
-        let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());
         Ok(GetResult { payload, meta, range, attributes, extensions })
     }
 }

@@ -11,7 +11,9 @@ use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 use host::Clock;
 
 use crate::files::front::Front;
-use crate::files::shaped::{Shaped, generation, is_pin_under_way, is_torn, made_by_pin};
+use crate::files::scratch::Scratch;
+use crate::files::shaped::{Encoded, Shaped, generation, is_pin_under_way, is_torn, made_by_pin};
+use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
@@ -62,10 +64,11 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
 pub(crate) fn apply_pins(
     plan: &Plan,
     chain: &mut ManifestChain,
+    scratch: &Scratch,
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
     if is_torn(chain) {
-        take_back_pin(plan, chain)?;
+        take_back_pin(plan, chain, scratch)?;
     }
     let pins = plan.pins();
     for _ in 0..RACES_MAX {
@@ -77,9 +80,13 @@ pub(crate) fn apply_pins(
         }
         let shape = Arc::make_mut(&mut shaped.shape);
         if lacking.into_iter().fold(false, |concerns_rows, pin| shape.pin(pin) | concerns_rows) {
-            rewrite(plan, chain, shaped, guard)?;
+            rewrite(plan, chain, shaped, scratch, guard)?;
         } else {
-            let rows = (chain.store().read_file(&last, &shaped.file)?, rows_in(&last, &shaped));
+            let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {
+                work.need(usize::try_from(last.bytes()).unwrap_or(0))?;
+                chain.store().read_file(&last, &shaped.file)
+            })?;
+            let rows = (Front::default(), (bytes, rows_in(&last, &shaped)));
             draft(plan, chain, &last, (rows, &shaped))?.replace(plan, chain, slice::from_ref(&last))?;
         }
     }
@@ -87,9 +94,9 @@ pub(crate) fn apply_pins(
 }
 
 /// Takes back a pin that cannot be [abandoned](abandon_pin), by making all rows again with the shape that the table shows.
-pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain) -> Result<(), Error> {
+pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Scratch) -> Result<(), Error> {
     let shown = chain.last_live().map(|last| Shaped::of(chain.store(), last)).transpose()?.flatten();
-    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, None))
+    shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, scratch, None))
 }
 
 /// Makes all rows again in a new generation, beginning with this shape. Returns early if another process applies pins too,
@@ -98,6 +105,7 @@ fn rewrite(
     plan: &Plan,
     chain: &mut ManifestChain,
     mut shaped: Shaped,
+    scratch: &Scratch,
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
     Arc::make_mut(&mut shaped.shape).forget_counts();
@@ -108,9 +116,10 @@ fn rewrite(
     {
         let (chunk, store) = (chunk.clone(), chain.store());
         let Some(own) = Shaped::of(store, &chunk)? else { break };
-        let bytes = store.read_file(&chunk, &own.file)?;
-        let (rows, after, ()) = shaped.encode(|filling| filling.add_all(own.records(bytes.clone())?))?;
-        guard.map_or(Ok(()), |guard| guard.expect_may_write(rows.0.len() as u64))?;
+        let job = (scratch, Job::Pin(chunk.first_transid));
+        let (rows, after, ()) = shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &own))?;
+        let (front, (rest, _)) = &rows;
+        guard.map_or(Ok(()), |guard| guard.expect_may_write(front.len() + rest.len() as u64))?;
         let mut draft = draft(plan, chain, &chunk, (rows, &after))?;
         // A later epoch may have taken back the chunks before this one.
         draft.only_in_epoch = epoch;
@@ -133,14 +142,14 @@ fn draft(
     plan: &Plan,
     chain: &ManifestChain,
     chunk: &Manifest,
-    (rows, shaped): ((bytes::Bytes, u64), &Shaped),
+    ((front, rows), shaped): (Encoded, &Shaped),
 ) -> Result<Draft, Error> {
     assert_eq!(rows.1, rows_in(chunk, shaped), "a pin keeps every row");
     let (mut manifest, summary) =
         (chunk.clone(), chain.summary(chunk).map(|summary| Summary::clone(summary)));
-    let files = with_shape(&mut manifest, &Front::default(), rows, shaped);
+    let files = with_shape(&mut manifest, &front, rows, shaped);
     set_id_and_path(plan, &mut manifest, 0)?;
-    Ok(Draft::new(manifest, files, summary))
+    Ok(Draft::new(manifest, files, summary).with_front(front))
 }
 
 fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chunk_store::{Error, Manifest, ManifestChain, Summary};
+use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 
 use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
@@ -46,15 +46,7 @@ impl Draft {
             return Ok(true);
         }
         reserve_directory(&store, plan, manifest)?;
-        let written = self.files.iter().enumerate().try_for_each(|(place, (file, bytes))| {
-            let name = manifest.object_name(file);
-            if self.front.len() > 0 && place + 1 == self.files.len() {
-                store.place().put_pieces(&name, &mut self.front.pieces().chain([Ok(bytes.clone())]))
-            } else {
-                store.place().put(&name, bytes.clone())
-            }
-        });
-        match written.and_then(|()| store.verify(manifest)) {
+        match put_files(&store, manifest, &self.files, &self.front).and_then(|()| store.verify(manifest)) {
             Ok(()) => self.written = Some((epoch, manifest.path.clone())),
             // The directory may have been removed as an orphan.
             Err(error) if !error.is_transient() && chain.refresh().is_ok() && chain.epoch() > epoch => {
@@ -94,6 +86,19 @@ impl Draft {
             format!("merging blocks {blocks} was given up: other writers were first {RACES_MAX} times");
         Err(Error::Store { what, is_transient: true })
     }
+}
+
+/// Writes the files of a chunk. The front comes before the bytes of the last one.
+pub(crate) fn put_files(store: &Store, chunk: &Manifest, files: &Files, front: &Front) -> Result<(), Error> {
+    let _memory = (!store.url().starts_with("file:")).then(|| front.room_for_whole());
+    files.iter().enumerate().try_for_each(|(place, (file, bytes))| {
+        let name = chunk.object_name(file);
+        if front.len() > 0 && place + 1 == files.len() {
+            store.place().put_pieces(&name, &mut front.pieces().chain([Ok(bytes.clone())]))
+        } else {
+            store.place().put(&name, bytes.clone())
+        }
+    })
 }
 
 /// Reads the chain to its end, and returns true if these chunks are still part of the dataset.

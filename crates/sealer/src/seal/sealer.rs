@@ -12,6 +12,7 @@ use rtrans::{Consumer, Likeness, Log, Moment, Place, Reader, Record, TransId};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::removed::unless_removed;
+use crate::files::scratch::Scratch;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
@@ -88,6 +89,7 @@ pub struct Sealer {
     checks_store: bool,
     questions_first: bool,
     pin_guard: Option<Arc<dyn PinGuard>>,
+    scratch: Scratch,
     /// The last record to seal, if the log is taken as complete.
     end: Option<TransId>,
     /// The records that the last chunk rejected.
@@ -142,6 +144,7 @@ impl Sealer {
             checks_store: true,
             questions_first: false,
             pin_guard: None,
+            scratch: Scratch::default(),
             end: None,
             rejected: None,
             untaken: None,
@@ -152,6 +155,13 @@ impl Sealer {
     #[must_use]
     pub fn trusting_store(mut self) -> Sealer {
         self.checks_store = false;
+        self
+    }
+
+    /// Takes its memory from this room. The file of a table that shapes itself grows on the room's disk.
+    #[must_use]
+    pub fn with_scratch(mut self, scratch: &Scratch) -> Sealer {
+        self.scratch = scratch.clone();
         self
     }
 
@@ -282,7 +292,7 @@ impl Sealer {
                 let mut foreseen = field_ids.clone();
                 foreseen.foresee(&self.chain, &self.plan)?;
                 // Nothing is written yet.
-                let made = make(&self.plan, &foreseen, &self.reader, &base, last)?;
+                let made = make(&self.plan, &foreseen, &self.reader, &base, last, &self.scratch)?;
                 if let Some(doubt) = made.trial.doubt() {
                     return Err(Error::plan(FIRST_CHUNK, doubt));
                 }
@@ -304,7 +314,7 @@ impl Sealer {
         let made = match questioned {
             // A writer's records could change until they were final. Only a reader can use the examined chunk.
             Some((tables, made)) if is_reader && tables == field_ids.tables => made,
-            _ => make(&self.plan, &field_ids, &self.reader, &base, last)?,
+            _ => make(&self.plan, &field_ids, &self.reader, &base, last, &self.scratch)?,
         };
         self.field_ids = Some(field_ids);
         self.publish(made, resume)
@@ -411,7 +421,7 @@ impl Sealer {
                 .foresee(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
             // This happens once, so that two sealers with different pins do not take turns for ever.
-            apply_pins(&self.plan, &mut self.chain, self.pin_guard.as_deref())
+            apply_pins(&self.plan, &mut self.chain, &self.scratch, self.pin_guard.as_deref())
                 .map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
         }
@@ -460,11 +470,12 @@ impl Sealer {
 
     /// Writes the files, reads them back, and writes the manifest: the commit point.
     fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
-        let Made { manifest, last, files, trial, untaken, .. } = made;
-        let time = |id| self.reader.read(id).ok().flatten().and_then(|record| record.appended_at);
+        let Made { manifest, last, files, front, trial, untaken, .. } = made;
+        let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let appended_ms =
             [resume.in_log, last.id].map(|id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall())));
-        let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }));
+        let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }))
+            .with_front(front);
         let origin = self.commit(&mut draft, last, resume)?;
         let is_ours = origin.is_some();
         self.rejected = trial.misfits.filter(|_| is_ours);

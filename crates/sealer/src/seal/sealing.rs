@@ -9,7 +9,9 @@ use rtrans::{Place, Reader, RecordRef, TransId};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
+use crate::files::scratch::Scratch;
 use crate::files::shaped::{self, Shaped};
+use crate::files::work::Job;
 use crate::plan::{Layout, Numbering, Plan};
 use crate::rows::stretches::{Stretch, stretches};
 use crate::rows::tables::{Filled, Row, Tables};
@@ -23,6 +25,9 @@ use crate::values::column::TypeSet;
 /// The largest size of a claim, in bytes.
 const CLAIM_BYTES_MAX: u64 = 1024;
 
+/// The memory that the tables of a plan take for each byte of their records.
+const PLAN_COST: u64 = 3;
+
 /// The number of chunks in one directory of SQD's layout.
 const CHUNKS_PER_TOP: usize = 1000;
 
@@ -34,6 +39,8 @@ pub(crate) struct Made {
     pub(crate) last: Place,
     /// In the order in which they have to be written.
     pub(crate) files: Files,
+    /// What comes before the bytes of the last file.
+    pub(crate) front: Front,
     /// How the plan treated its records.
     pub(crate) trial: Trial,
     /// The values of its records that it does not have.
@@ -103,8 +110,9 @@ pub(crate) fn make(
     log: &Reader,
     base: &Base<'_>,
     last: TransId,
+    scratch: &Scratch,
 ) -> Result<Made, Error> {
-    make_from(plan, field_ids, log, (base, base.walk_to(plan, log, last)?), last)
+    make_from(plan, field_ids, log, (base, base.walk_to(plan, log, last)?), last, (scratch, Job::Seal))
 }
 
 /// Like [`make`], for records that continue a walk.
@@ -114,36 +122,48 @@ pub(crate) fn make_from(
     log: &Reader,
     (base, mut walk): (&Base<'_>, Walk),
     last: TransId,
+    (scratch, job): (&Scratch, fn(u64) -> Job),
 ) -> Result<Made, Error> {
-    let place = log.place(last);
+    let (place, first) = (log.place(last), base.resume.to_store(base.next()).get());
     if let Some(shaped) = &field_ids.shaped {
-        let shaped = Shaped {
-            shape: walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape)),
-            ..shaped.clone()
-        };
-        let (rows, shaped, (mut manifest, mut walk)) = shaped.encode(|filling| {
-            let mut walk = walk.clone();
-            Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
-        })?;
+        let mut shape = walk.shape.take().unwrap_or_else(|| Arc::clone(&shaped.shape));
+        if !shape.has_newest_rule() {
+            Arc::make_mut(&mut shape).move_on_at(first);
+        }
+        let shaped = Shaped { shape, ..shaped.clone() };
+        let ((front, rows), shaped, (mut manifest, mut walk)) =
+            shaped.encode((scratch, job(first)), |filling| {
+                let mut walk = walk.clone();
+                Ok((each_row(plan, log, (base, &mut walk), last, &mut |row| filling.add(row.record))?, walk))
+            })?;
         let trial = trial_of(&manifest);
         assert!(
             rows.1 == trial.records || !log.gaps()?.is_empty(),
             "a table that shapes itself has one row for each record"
         );
-        let files = with_shape(&mut manifest, &Front::default(), rows, &shaped);
+        let files = with_shape(&mut manifest, &front, rows, &shaped);
         walk.shape = Some(shaped.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        return Ok(Made { manifest, last: place, files, trial, untaken: Untaken::default(), walk });
+        return Ok(Made { manifest, last: place, files, front, trial, untaken: Untaken::default(), walk });
     }
-    let ((mut manifest, trial, untaken), encoding) = encode_beside(field_ids, |hand_over| {
-        fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over)
+    let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job(first), |work| {
+        // The files of a plan are made in memory, and its first record stands for the others.
+        let each = log.peek(base.next()).map_or(0, |record| record.len as u64);
+        let bytes = each
+            .saturating_mul(last.next().get().saturating_sub(base.next().get()))
+            .min(plan.cut.bytes)
+            .max(each);
+        work.need(usize::try_from(bytes.saturating_mul(PLAN_COST)).unwrap_or(usize::MAX))?;
+        let (filled, encoding) = encode_beside(field_ids, |hand_over| {
+            fill(plan, field_ids.types, log, (base, &mut walk), last, hand_over)
+        })?;
+        Ok((filled, encoding.finish()?))
     })?;
-    let (files, entries) = encoding.finish()?;
     manifest.files = entries;
     assert_has_all_records(&manifest);
     let top_block = base.top.unwrap_or(manifest.first_block);
     set_id_and_path(plan, &mut manifest, top_block)?;
-    Ok(Made { manifest, last: place, files, trial, untaken, walk })
+    Ok(Made { manifest, last: place, files, front: Front::default(), trial, untaken, walk })
 }
 
 /// Fills the tables with all records up to `last`, and hands rows over as soon as there are many. Returns the

@@ -34,7 +34,7 @@ fn by_id(
 
 /// Returns a column as another type: a struct with other fields, or longs as their twins.
 #[expect(clippy::cast_precision_loss, reason = "a column has a twin only while its numbers have 53 bits")]
-pub(super) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
+pub(crate) fn converted(column: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
     Ok(match (column.data_type(), wanted) {
         (own, wanted) if own == wanted => ArrayRef::clone(column),
         (DataType::Struct(own), DataType::Struct(wanted)) => {

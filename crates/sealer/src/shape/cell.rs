@@ -15,6 +15,7 @@ use crate::values::value::Cell;
 /// path, which has `depth` steps.
 pub(super) fn first_kind(key: &str, depth: usize, value: &Json<'_>) -> (Kind, bool) {
     let kind = match (value, Time::of(value).map(|time| time.form)) {
+        (Json::Unbuilt(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,
         (Json::Map(all), _) if all.len() > FIELDS_MAX || all.iter().any(|(key, _)| is_data(key)) => {
             Kind::Json

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::mem;
 
-use crate::values::json::Json;
+use crate::values::json::{Bounds, Json};
 
 /// Longer records are kept as bytes, because their values would take many times their size.
 pub(super) const PARSED_BYTES_MAX: usize = 16 << 20;
@@ -14,9 +14,9 @@ const FEW_KEYS: usize = 24;
 
 /// Returns the value of a record, and whether its bytes say more than the value does: they have a key twice, or
 /// `NaN`.
-pub(super) fn parse(bytes: &[u8]) -> Option<(Json<'_>, bool)> {
+pub(super) fn parse(bytes: &[u8], bounds: Bounds) -> Option<(Json<'_>, bool)> {
     let (mut value, has_no_number) =
-        Json::parse_leniently(bytes.get(..).filter(|all| all.len() <= PARSED_BYTES_MAX)?)?;
+        Json::parse_leniently(bytes.get(..).filter(|all| all.len() <= PARSED_BYTES_MAX)?, bounds)?;
     let has_equal_keys = keep_last_of_equal_keys(&mut value);
     Some((value, has_no_number || has_equal_keys))
 }
@@ -87,6 +87,7 @@ fn write(value: &Json<'_>, out: &mut String) {
             }
             out.push('}');
         }
+        Json::Unbuilt(text) => out.push_str(text),
         single => out.push_str(&single.to_string()),
     }
 }

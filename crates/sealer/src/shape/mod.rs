@@ -5,6 +5,7 @@
 //! depends on where chunks end.
 
 mod arrays;
+mod bounds;
 mod cell;
 mod document;
 mod kind;
@@ -21,7 +22,7 @@ mod tests;
 mod time;
 mod tree;
 
-pub(crate) use arrays::conform;
+pub(crate) use arrays::{conform, converted};
 pub use kind::Kind;
 pub use pins::Pin;
 pub(crate) use rebuild::Rebuilder;

@@ -1,6 +1,6 @@
 //! `Number`: a number of JSON, exactly as large as it was written.
 
-use crate::values::json::Json;
+use crate::values::json::{Bounds, Json};
 
 /// The largest whole number up to which a double has them all.
 pub(super) const WHOLE_IN_DOUBLE_MAX: u128 = 1 << 53;
@@ -28,7 +28,8 @@ impl<'a> Number<'a> {
             Json::Text(text) if text.len() <= QUOTED_BYTES_MAX => {
                 let is_bare =
                     text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'));
-                (is_bare && Json::parse_leniently(text.as_bytes()).is_some()).then(|| Number::read(text))
+                (is_bare && Json::parse_leniently(text.as_bytes(), Bounds::NONE).is_some())
+                    .then(|| Number::read(text))
             }
             _ => None,
         }

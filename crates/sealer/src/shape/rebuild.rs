@@ -1,6 +1,7 @@
 //! `Rebuilder`: makes the record of a row again. Every value comes back, but not the order of keys, the blanks, or
 //! the spelling of a number.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,7 +12,7 @@ use arrow_schema::ArrowError;
 use rtrans::{Record, TransId, TypeNo};
 
 use crate::shape::arrays::conform;
-use crate::shape::document::{quoted, text_of};
+use crate::shape::document::quoted;
 use crate::shape::kind::Kind;
 use crate::shape::number::decimal_text;
 use crate::shape::schema::{APPENDED_AT, EXACT, HEADERS, KEY, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE};
@@ -30,8 +31,8 @@ pub(crate) struct Rebuilder<'s> {
     system: usize,
 }
 
-/// A value's parts in `_rest` and in `_exact`.
-type Notes<'n> = [Option<&'n Json<'n>>; 2];
+/// A value's parts in `_rest` and in `_exact`. They stay text, because they may have millions of values.
+type Notes<'n> = [Option<&'n str>; 2];
 
 impl<'s> Rebuilder<'s> {
     /// The shape is the one that made the rows, or a later one of the same generation.
@@ -57,17 +58,12 @@ impl<'s> Rebuilder<'s> {
         let bytes = if let Some(raw) = cell(RAW) {
             raw.as_binary::<i32>().value(row).to_vec()
         } else {
-            let note = |name| match cell(name) {
-                Some(texts) => {
-                    Some(Some(Json::parse_leniently(texts.as_string::<i32>().value(row).as_bytes())?.0))
-                }
-                None => Some(None),
-            };
-            let (rest, exact) = (note(REST)?, note(EXACT)?);
+            let [rest, exact] =
+                [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
             let own = self.rows.columns().get(self.system..)?;
-            match rest.as_ref().filter(|rest| !matches!(rest, Json::Map(_))) {
-                Some(no_object) => text_of(no_object),
-                None => object(&self.shape.root, own, row, [rest.as_ref(), exact.as_ref()]),
+            match rest.filter(|rest| !rest.starts_with('{')) {
+                Some(no_object) => no_object.to_owned(),
+                None => object(&self.shape.root, own, row, [rest, exact])?,
             }
             .into_bytes()
         };
@@ -98,13 +94,13 @@ impl<'s> Rebuilder<'s> {
 fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<String> {
     let whole = notes.into_iter().flatten().next();
     if column.is_null(at) {
-        return whole.map(text_of);
+        return whole.map(str::to_owned);
     }
     match (node.kind, whole) {
-        (Kind::Struct, _) => Some(object(node, column.as_struct().columns(), at, notes)),
+        (Kind::Struct, _) => object(node, column.as_struct().columns(), at, notes),
         (Kind::List, _) => {
             let (field, items, parts) =
-                (node.fields.first()?, column.as_list::<i32>().value(at), by_key(notes));
+                (node.fields.first()?, column.as_list::<i32>().value(at), by_key(notes)?);
             let item = |place: usize| {
                 value(
                     field,
@@ -115,36 +111,34 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
             };
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
-        (_, Some(exact)) => Some(text_of(exact)),
+        (_, Some(exact)) => Some(exact.to_owned()),
         (_, None) => single(node, column, at),
     }
 }
 
-fn object(node: &Node, columns: &[ArrayRef], at: usize, notes: Notes<'_>) -> String {
-    let (mut parts, mut entries) = (by_key(notes), Vec::new());
+fn object(node: &Node, columns: &[ArrayRef], at: usize, notes: Notes<'_>) -> Option<String> {
+    let (mut parts, mut entries) = (by_key(notes)?, Vec::new());
     for (field, column) in node.fields.iter().zip(columns) {
         let found = value(field, column, at, parts.remove(field.key.as_str()).unwrap_or_default());
         entries.extend(found.map(|found| format!("{}:{found}", quoted(&field.key))));
     }
     for (key, notes) in parts {
-        entries.extend(
-            notes.into_iter().flatten().next().map(|note| format!("{}:{}", quoted(key), text_of(note))),
-        );
+        entries.extend(notes.into_iter().flatten().next().map(|note| format!("{}:{note}", quoted(&key))));
     }
-    format!("{{{}}}", entries.join(","))
+    Some(format!("{{{}}}", entries.join(",")))
 }
 
-fn by_key(notes: Notes<'_>) -> BTreeMap<&str, Notes<'_>> {
-    let mut all: BTreeMap<&str, Notes<'_>> = BTreeMap::new();
+fn by_key(notes: Notes<'_>) -> Option<BTreeMap<Cow<'_, str>, Notes<'_>>> {
+    let mut all: BTreeMap<_, Notes<'_>> = BTreeMap::new();
     for (which, note) in notes.into_iter().enumerate() {
-        let Some(Json::Map(entries)) = note else { continue };
-        for (key, part) in entries {
+        let Some(note) = note.filter(|note| note.starts_with('{')) else { continue };
+        Json::each_entry(note, |key, part| {
             if let Some(place) = all.entry(key).or_default().get_mut(which) {
                 *place = Some(part);
             }
-        }
+        })?;
     }
-    all
+    Some(all)
 }
 
 fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {

@@ -11,8 +11,9 @@ use arrow_schema::{ArrowError, DataType, Field};
 use rtrans::{RecordRef, TypeNo};
 
 use crate::shape::arrays::converted;
+use crate::shape::bounds::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, leave_out_long_lists};
 use crate::shape::cell::first_kind;
-use crate::shape::document::{PARSED_BYTES_MAX, is_void, parse, text_of};
+use crate::shape::document::{is_void, parse, text_of};
 use crate::shape::kind::Kind;
 use crate::shape::names::{is_data, new_name};
 use crate::shape::pins::{ITEMS, Pin};
@@ -23,7 +24,7 @@ use crate::shape::time::LastDay;
 use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
 use crate::values::envelope::Envelope;
-use crate::values::json::Json;
+use crate::values::json::{Bounds, Json};
 use crate::values::value::Cell;
 
 /// Rows are handed over when there are so many, or their records have so many bytes, or their columns so many cells.
@@ -37,6 +38,11 @@ const BATCH_ITEMS: usize = 1 << 17;
 /// The most objects in the lists of one record that get cells. Each takes room in every column of its list, also if
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
+
+/// The memory of a cell with its twin, of a value in a document, and of a column in a shape and its schemas.
+const CELL_BYTES: usize = 36;
+const VALUE_BYTES: usize = 64;
+const COLUMN_BYTES: usize = 4 << 10;
 
 /// The rows that were not handed over yet, and the shape after the last of them.
 #[derive(Debug)]
@@ -83,6 +89,7 @@ struct Fold<'s> {
     leaves: &'s mut usize,
     objects_left: usize,
     items: &'s mut usize,
+    objects: &'s mut usize,
 }
 
 /// The steps that lead to a value, the last one first.
@@ -119,7 +126,9 @@ impl Rows {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
         self.add_optional_cells(record.type_no, envelope.as_ref());
-        let usual = value.filter(|value| may_be_usual && value.len() <= PARSED_BYTES_MAX);
+        let usual = value.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
+        // A record that may pass a bound goes the general way.
+        self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
         let is_usual =
             usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
         if !is_usual {
@@ -146,10 +155,17 @@ impl Rows {
 
     /// The general way, for any value of a record.
     fn add_any(&mut self, id: u64, value: Option<&[u8]>, has_envelope: bool) {
+        let is_bounded = self.shape.rule_for(id) >= 2;
+        let mut parsed =
+            value.and_then(|value| parse(value, if is_bounded { VALUES_MAX } else { Bounds::NONE }));
+        if let Some((record, _)) = parsed.as_mut().filter(|_| is_bounded) {
+            leave_out_long_lists(&self.shape.root, record);
+        }
         let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
-        let (leaves, items) = (&mut self.leaves, &mut self.items);
-        let mut fold = Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX, items };
-        let (notes, is_odd) = match value.and_then(parse) {
+        let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
+        let mut fold =
+            Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX, items, objects };
+        let (notes, is_odd) = match parsed {
             Some((Json::Map(all), is_odd)) => {
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd)
             }
@@ -165,7 +181,6 @@ impl Rows {
                 (Notes::default(), true)
             }
         };
-        self.objects += OBJECTS_MAX - fold.objects_left;
         let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
         let raw = value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value)));
         for (column, cell) in
@@ -206,6 +221,27 @@ impl Rows {
             || self.bytes >= BATCH_BYTES
             || self.items >= BATCH_ITEMS
             || (self.len + self.objects) * self.leaves >= BATCH_CELLS
+    }
+
+    /// Returns whether the rows should be taken before this record. Each column that it makes gets a null for each of them.
+    pub(crate) fn is_full_for(&self, record: &[u8]) -> bool {
+        let is_much = |keys: usize| (self.len + self.items) * keys.min(LEAVES_MAX) > BATCH_CELLS;
+        // A key with its value has five bytes at least, and one of them is a colon.
+        is_much(record.len() / 5) && is_much(memchr::memchr_iter(b':', record).count())
+    }
+
+    /// Estimates the memory that the rows take, also while they become columns.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        ((self.len + self.objects) * self.leaves + self.items) * CELL_BYTES
+            + 3 * self.bytes
+            + self.leaves * COLUMN_BYTES
+    }
+
+    /// Estimates the memory that a long record takes while it is added, and while its row is written.
+    pub(crate) fn memory_bytes_for(record: &[u8]) -> usize {
+        let values = memchr::memchr3_iter(b',', b'[', b'{', record).take(CELLS_MAX).count();
+        let cells = if record.contains(&b'[') { (values * LEAVES_MAX).min(CELLS_MAX) } else { 0 };
+        6 * record.len() + values * VALUE_BYTES + cells * CELL_BYTES
     }
 
     /// Takes the rows out, with the columns that a file has under the present shape.
@@ -305,6 +341,10 @@ impl Fold<'_> {
             let place = (!node.fields.is_empty()).then_some(0);
             let own = self.field((node, slot), (place, start + number), &path, item);
             notes.add(own, || number.to_string().into());
+        }
+        // Every item takes room in all columns of a struct, whatever it is.
+        if node.fields.first().is_some_and(|element| element.kind == Kind::Struct) {
+            *self.objects += slot.items - start;
         }
         notes
     }

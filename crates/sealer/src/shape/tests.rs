@@ -7,7 +7,7 @@ use rtrans::{RecordRef, TransId, TypeNo};
 use super::*;
 use crate::shape::document::parse;
 use crate::values::envelope::Envelope;
-use crate::values::json::Json;
+use crate::values::json::{Bounds, Json};
 
 /// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
 fn fold(shape: Shape, records: &[String], cuts: &mut dyn FnMut() -> bool) -> (Shape, RecordBatch) {
@@ -79,7 +79,9 @@ fn canonical(record: &str) -> String {
             other => other.to_string(),
         }
     }
-    parse(record.as_bytes()).filter(|(_, is_odd)| !is_odd).map_or(record.to_owned(), |(value, _)| of(&value))
+    parse(record.as_bytes(), Bounds::NONE)
+        .filter(|(_, is_odd)| !is_odd)
+        .map_or(record.to_owned(), |(value, _)| of(&value))
 }
 
 const KEYS: [&str; 12] = ["a", "A", "b", "id", "at", "time_ms", "a.b", "_rest", "2024", "", "é", "[]"];

@@ -7,8 +7,8 @@ use crate::shape::kind::Kind;
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::time::Form;
 
-/// The version of the rule. A store keeps the one that it began with, because its rows are rebuilt by it.
-const RULE: u32 = 1;
+/// The version of the rule for new records.
+const RULE: u32 = 2;
 
 /// The most columns with values. From the lower number on, only keys at the top get one.
 pub(super) const LEAVES_MAX: usize = 1000;
@@ -26,6 +26,10 @@ const SYSTEM_ID_MAX: u32 = 18;
 #[serde(deny_unknown_fields)]
 pub struct Shape {
     rule: u32,
+    /// The first record that follows rule 2, in a table that began with rule 1. Earlier ones keep rule 1 when a pin makes
+    /// their rows again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    rule_2_from: u64,
     /// Grows with each change of the columns.
     pub(super) changes: u32,
     pub(super) last_id: u32,
@@ -102,6 +106,7 @@ impl Shape {
     pub(crate) fn new(pins: &[Pin]) -> Shape {
         Shape {
             rule: RULE,
+            rule_2_from: 0,
             changes: 0,
             last_id: SYSTEM_ID_MAX,
             pins: pins.to_vec(),
@@ -120,8 +125,10 @@ impl Shape {
         }
         let wrong = |error: serde_json::Error| format!("no shape of a table: {error}");
         match serde_json::from_slice(bytes).map_err(wrong)? {
-            Version { rule: RULE } => serde_json::from_slice(bytes).map_err(wrong),
-            Version { rule } => Err(format!("it follows rule {rule}, and this program knows rule {RULE}")),
+            Version { rule: 1..=RULE } => serde_json::from_slice(bytes).map_err(wrong),
+            Version { rule } => {
+                Err(format!("it follows rule {rule}, and this program knows the rules up to {RULE}"))
+            }
         }
     }
 
@@ -129,6 +136,22 @@ impl Shape {
         let mut bytes = serde_json::to_vec(self).expect("numbers, texts and lists become JSON");
         bytes.push(b'\n');
         bytes
+    }
+
+    /// Lets a table of rule 1 follow rule 2 from a record on, which has to come after all its records.
+    pub(crate) fn move_on_at(&mut self, record: u64) {
+        if self.rule < RULE {
+            (self.rule, self.rule_2_from) = (RULE, record);
+        }
+    }
+
+    pub(crate) fn has_newest_rule(&self) -> bool {
+        self.rule == RULE
+    }
+
+    /// Returns the version of the rule for a record.
+    pub(super) fn rule_for(&self, record: u64) -> u32 {
+        if record < self.rule_2_from { 1 } else { self.rule }
     }
 
     /// Returns the types that people have chosen.

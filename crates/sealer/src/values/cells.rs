@@ -10,6 +10,9 @@ use arrow_schema::{ArrowError, DataType};
 
 use crate::values::value::Cell;
 
+/// After a batch, a column has room for as many bytes as it had, up to this.
+const KEPT_BYTES_MAX: usize = 4 << 20;
+
 /// The cells of a column of any type.
 #[derive(Debug, Default)]
 pub(crate) struct Cells {
@@ -126,6 +129,7 @@ impl Cells {
     /// Takes all cells out, as a column of this type and length. The cells that it lacks are null.
     pub(crate) fn take_filled(&mut self, of: &DataType, len: usize) -> Result<ArrayData, ArrowError> {
         if self.numbers.is_empty() {
+            *self = Cells::default();
             return Ok(ArrayData::new_null(of, len));
         }
         self.fill_up(len);
@@ -135,7 +139,7 @@ impl Cells {
     /// Takes all cells out, as a column of this type.
     pub(crate) fn take(&mut self, of: &DataType) -> Result<ArrayData, ArrowError> {
         let column = ArrayData::builder(of.clone()).len(self.numbers.len());
-        let room = Vec::with_capacity(self.bytes.len());
+        let room = Vec::with_capacity(self.bytes.len().min(KEPT_BYTES_MAX));
         let bytes = Buffer::from_vec(mem::replace(&mut self.bytes, room));
         let column = match of {
             DataType::Boolean => column.add_buffer(self.numbers.iter().map(|number| *number != 0).collect()),
@@ -163,7 +167,10 @@ impl Cells {
         column.build()
     }
 
+    /// The next cells get the same memory, but not that of a batch before, in which this column may have been the longest.
     fn clear(&mut self) {
+        self.numbers.shrink_to(2 * self.numbers.len());
+        self.is_there.shrink_to(2 * self.is_there.len());
         self.numbers.clear();
         self.is_there.clear();
     }

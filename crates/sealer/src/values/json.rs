@@ -25,6 +25,24 @@ pub(crate) enum Json<'a> {
     /// The values that an object has for these keys. A missing one is null. With [`Keys::TheseAndNames`] they
     /// are followed by the names of its other keys, as texts.
     Fields(&'a [String], Vec<Json<'a>>),
+    /// A list or an object that is too large to be built, as JSON without blanks.
+    Unbuilt(Box<str>),
+}
+
+/// How many values of a document are built. Each takes up to eighty bytes, and may have two in the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    /// Those within lists, at any depth. The outermost list that passes this stays unbuilt.
+    pub(crate) in_lists: usize,
+    /// Those within the other nested objects. The object that passes this stays unbuilt.
+    pub(crate) in_objects: usize,
+    /// Those of the document's own keys. A document with more is not read.
+    pub(crate) at_top: usize,
+}
+
+impl Bounds {
+    pub(crate) const NONE: Bounds =
+        Bounds { in_lists: usize::MAX, in_objects: usize::MAX, at_top: usize::MAX };
 }
 
 impl<'a> Json<'a> {
@@ -42,9 +60,9 @@ impl<'a> Json<'a> {
 
     /// Like `parse`, but accepts numbers of any size, and reads `NaN` and `Infinity` as null, as Python and
     /// JavaScript write them. Also returns whether there was such a word.
-    pub(crate) fn parse_leniently(bytes: &'a [u8]) -> Option<(Json<'a>, bool)> {
+    pub(crate) fn parse_leniently(bytes: &'a [u8], bounds: Bounds) -> Option<(Json<'a>, bool)> {
         let text = simdutf8::basic::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()?;
-        let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: Some(false) };
+        let mut scan = Scan { left: bounds, ..Scan::lenient(text) };
         let (mut document, (first, at)) = (Json::Null, scan.next(0)?);
         let end = scan.value(first, at, Some(&mut document))?;
         scan.next(end).is_none().then_some((document, scan.has_no_number?))
@@ -52,11 +70,24 @@ impl<'a> Json<'a> {
 
     /// Reads the text, the number, true or false that begins at an index, and returns where it ends.
     pub(crate) fn single_at(text: &'a str, at: usize) -> Option<(Json<'a>, usize)> {
-        let (mut scan, mut value) =
-            (Scan { text, depth: 0, unescaped: None, has_no_number: Some(false) }, Json::Null);
+        let (mut scan, mut value) = (Scan::lenient(text), Json::Null);
         let first = scan.byte(at).filter(|first| !matches!(first, b'{' | b'['))?;
         let end = scan.value(first, at + 1, Some(&mut value))?;
         (value != Json::Null).then_some((value, end))
+    }
+
+    /// Calls a function with each key of an object and the text of its value, and builds none of them. `None` if the text
+    /// is no object.
+    pub(crate) fn each_entry(text: &'a str, mut each: impl FnMut(Cow<'a, str>, &'a str)) -> Option<()> {
+        let mut scan = Scan::lenient(text);
+        let (b'{', at) = scan.next(0)? else { return None };
+        let entry = |scan: &mut Scan<'a>, first, at| {
+            let (key, first, at) = scan.key(first, at)?;
+            let end = scan.value(first, at, None)?;
+            each(key, text.get(at - 1..end)?);
+            Some(end)
+        };
+        scan.items(at, b'}', entry).map(drop)
     }
 
     /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
@@ -85,6 +116,7 @@ impl fmt::Display for Json<'_> {
             Json::Bool(is_true) => is_true.fmt(f),
             Json::Whole(number) => number.fmt(f),
             Json::Decimal(text) => f.write_str(text),
+            Json::Unbuilt(text) => f.write_str(text),
             Json::Text(text) => write_text(f, text),
             Json::List(list) => {
                 f.write_str("[")?;
@@ -128,13 +160,14 @@ fn reason(bytes: &[u8]) -> serde_json::Error {
 const DEPTH_MAX: u8 = 128;
 /// A number of this length without an exponent always fits into an `f64`.
 const SHORT_NUMBER: usize = 300;
+const LONG_DOCUMENT: usize = 64 << 10;
 /// An object has room for the names of this many other keys, because growing would copy all its values.
 const NAMES_USUAL: usize = 4;
 
 /// Parses a document in one pass, and keeps only these keys if it is an object. Values that nobody needs are
 /// checked, but not built. `None` if the text is not JSON.
 fn scan<'a>(text: &'a str, keys: &'a Keys) -> Option<Json<'a>> {
-    let mut scan = Scan { text, depth: 0, unescaped: None, has_no_number: None };
+    let mut scan = Scan { has_no_number: None, ..Scan::lenient(text) };
     let mut document = Json::Null;
     let end = match (scan.next(0)?, keys) {
         ((b'{', at), Keys::These(_) | Keys::TheseAndNames(_)) => scan.fields(at, keys, &mut document)?,
@@ -154,9 +187,46 @@ struct Scan<'a> {
     unescaped: Option<String>,
     /// For a lenient scan: whether `NaN` or `Infinity` was read.
     has_no_number: Option<bool>,
+    /// How many more values may be built, and whether one too many has just ended a list or an object.
+    left: Bounds,
+    is_spent: bool,
+    is_in_list: bool,
 }
 
 impl<'a> Scan<'a> {
+    fn lenient(text: &'a str) -> Scan<'a> {
+        let (unescaped, has_no_number, left) = (None, Some(false), Bounds::NONE);
+        Scan { text, depth: 0, unescaped, has_no_number, left, is_spent: false, is_in_list: false }
+    }
+
+    /// Counts a value that is about to be built.
+    #[inline]
+    fn spend(&mut self) -> Option<()> {
+        let Bounds { in_lists, in_objects, at_top } = &mut self.left;
+        let left = match (self.is_in_list, self.depth) {
+            (true, _) => in_lists,
+            (false, 1) => at_top,
+            (false, _) => in_objects,
+        };
+        self.is_spent = *left == 0;
+        left.checked_sub(1).map(|less| *left = less)
+    }
+
+    /// Reads a list or an object that is in no list. If it has too many values, it is read again without building them.
+    fn within_bounds(&mut self, first: u8, at: usize, place: &mut Json<'a>) -> Option<usize> {
+        let (left, depth) = (self.left, self.depth);
+        self.is_in_list = first == b'[';
+        let built = if first == b'[' { self.list(at, Some(place)) } else { self.object(at, Some(place)) };
+        self.is_in_list = false;
+        if built.is_some() || !std::mem::take(&mut self.is_spent) || (depth == 0 && first == b'{') {
+            return built;
+        }
+        (self.left, self.depth) = (left, depth);
+        let end = self.value(first, at, None)?;
+        *place = Json::Unbuilt(compacted(self.text.get(at - 1..end)?).into());
+        Some(end)
+    }
+
     fn byte(&self, at: usize) -> Option<u8> {
         self.text.as_bytes().get(at).copied()
     }
@@ -185,6 +255,7 @@ impl<'a> Scan<'a> {
             b'-' | b'0'..=b'9' => self.number(at - 1, place),
             b'N' => self.no_number("aN", at, place),
             b'I' => self.no_number("nfinity", at, place),
+            b'{' | b'[' if !self.is_in_list && place.is_some() => self.within_bounds(first, at, place?),
             b'{' => self.object(at, place),
             b'[' => self.list(at, place),
             b't' => self.word("rue", at, Json::Bool(true), place),
@@ -209,9 +280,13 @@ impl<'a> Scan<'a> {
         let mut object = Vec::new();
         let end = self.items(at, b'}', |scan, first, at| {
             let (key, first, at) = scan.key(first, at)?;
-            let value = place.is_some().then(|| &mut object.push_mut((key, Json::Null)).1);
-            scan.value(first, at, value)
+            if place.is_none() {
+                return scan.value(first, at, None);
+            }
+            scan.spend()?;
+            scan.value(first, at, Some(&mut object.push_mut((key, Json::Null)).1))
         })?;
+        self.fit(&mut object);
         put(place, Json::Map(object));
         Some(end)
     }
@@ -248,11 +323,22 @@ impl<'a> Scan<'a> {
     fn list(&mut self, at: usize, place: Option<&mut Json<'a>>) -> Option<usize> {
         let mut list = Vec::new();
         let end = self.items(at, b']', |scan, first, at| {
-            let item = place.is_some().then(|| list.push_mut(Json::Null));
-            scan.value(first, at, item)
+            if place.is_none() {
+                return scan.value(first, at, None);
+            }
+            scan.spend()?;
+            scan.value(first, at, Some(list.push_mut(Json::Null)))
         })?;
+        self.fit(&mut list);
         put(place, Json::List(list));
         Some(end)
+    }
+
+    /// A vector has room for four items at least, and a long document may have very many with one.
+    fn fit<T>(&self, items: &mut Vec<T>) {
+        if self.text.len() > LONG_DOCUMENT {
+            items.shrink_to_fit();
+        }
     }
 
     /// Reads the items between brackets, with commas between them.
@@ -338,6 +424,33 @@ impl<'a> Scan<'a> {
             None => self.text.get(start..end).map(Cow::Borrowed),
         }
     }
+}
+
+/// Returns valid JSON without its blanks, and with null for `NaN` and `Infinity`.
+fn compacted(mut rest: &str) -> String {
+    let mut text = String::with_capacity(rest.len());
+    while let Some(at) = rest.find(['"', ' ', '\t', '\n', '\r', 'N', 'I']) {
+        let (before, from) = rest.split_at(at);
+        text.push_str(before);
+        let (kept, passed) = match from.as_bytes().first() {
+            Some(b'"') => {
+                let mut end = 1;
+                while let Some(byte) = from.as_bytes().get(end).filter(|byte| **byte != b'"') {
+                    end += 1 + usize::from(*byte == b'\\');
+                }
+                (from.get(..=end).unwrap_or(from), end + 1)
+            }
+            Some(b'N') => ("null", "NaN".len()),
+            Some(b'I') => {
+                text.truncate(text.trim_end_matches('-').len());
+                ("null", "Infinity".len())
+            }
+            _ => ("", 1),
+        };
+        text.push_str(kept);
+        rest = from.get(passed..).unwrap_or_default();
+    }
+    text + rest
 }
 
 #[inline]

@@ -47,7 +47,10 @@ impl Change for Append {
 
     async fn begin(self, pass: Pass) -> Result<Answer<Appended>, Error> {
         let stream = pass.stream()?;
-        if stream.named().is_some() && locked(stream.log().flow()).unsealed_bytes > UNSEALED_BYTES_MAX {
+        if let Some(named) = stream.named()
+            && locked(stream.log().flow()).unsealed_bytes > UNSEALED_BYTES_MAX
+            && named.deaths.pause().is_none()
+        {
             drop(Box::pin(timeout(SLOWED_MAX, stream.own()?.output.sealed.notified())).await);
         }
         stream.log().begin(self).await

@@ -98,10 +98,11 @@ impl Streams {
                 stream
             }
         };
+        let bytes = change.needs().room.unwrap_or(0);
         let (streams, answer) =
             (self.clone(), change.begin(Pass { streams: self.clone(), stream: stream.clone() }).await?);
         // Other streams may have taken its place meanwhile, and its log has taken its handles again.
-        Ok(answer.inspect(move |_| stream.iter().for_each(|stream| streams.keep_awake(stream))))
+        Ok(answer.inspect(move |_| stream.iter().for_each(|stream| streams.note_change(stream, bytes))))
     }
 
     /// Makes the checks that wait for nothing. Returns the stream, if there is one yet.

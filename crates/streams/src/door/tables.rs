@@ -20,6 +20,18 @@ pub struct Erase(pub Vec<u64>);
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoss;
 
+/// Lets a table work again that was paused. The answer says whether it was.
+#[derive(Clone, Copy, Debug)]
+pub struct Resume;
+
+impl Change for Resume {
+    type Done = bool;
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(Stream::resume)
+    }
+}
+
 /// The answer comes when the table has the type.
 impl Change for Pin {
     type Done = ();

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use budget::{Budget, Room};
 use rtrans::{AppendKey, KeyedAppend, Level};
 use tokio::sync::OnceCell;
 
@@ -14,13 +15,28 @@ use crate::log::append::Appended;
 /// How many keys of one log this process remembers: at least those that the log itself keeps for the next process.
 const KEYS: RangeInclusive<usize> = 1024..=100_000;
 
-/// The logs that want more than the least share so many keys in equal parts. Each takes about 175 bytes.
-const SHARED_KEYS_MAX: usize = 400_000;
+/// The memory of one key.
+const KEY_BYTES: usize = 175;
 
-/// The room for keys that all logs of a process share. Cloning is cheap.
-#[derive(Clone, Debug, Default)]
+/// The room for keys and for producers that all logs of a process share. The logs that want more keys than the least get equal
+/// parts. Cloning is cheap.
+#[derive(Clone, Debug)]
 pub(crate) struct KeyRoom {
     sharers: Arc<AtomicUsize>,
+    keys: Room,
+    pub(crate) producers: Room,
+}
+
+impl KeyRoom {
+    pub(crate) fn of(budget: &Budget) -> KeyRoom {
+        KeyRoom { sharers: Arc::default(), keys: budget.keys.clone(), producers: budget.clients.clone() }
+    }
+}
+
+impl Default for KeyRoom {
+    fn default() -> KeyRoom {
+        KeyRoom::of(&Budget::default())
+    }
 }
 
 /// The outcomes of appends, by key.
@@ -35,16 +51,25 @@ pub(crate) struct Keys {
 
 /// A log's claim to a part of the room. Dropping it gives the part to the others.
 #[derive(Debug)]
-struct Share(KeyRoom);
+struct Share(KeyRoom, budget::Share);
 
 impl Share {
     fn of(room: &KeyRoom) -> Share {
         room.sharers.fetch_add(1, Ordering::Relaxed);
-        Share(room.clone())
+        Share(room.clone(), budget::Share::default())
     }
 
     fn keys_max(&self) -> usize {
-        (SHARED_KEYS_MAX / self.0.sharers.load(Ordering::Relaxed).max(1)).clamp(*KEYS.start(), *KEYS.end())
+        let all = self.0.keys.bytes() / KEY_BYTES;
+        (all / self.0.sharers.load(Ordering::Relaxed).max(1)).clamp(*KEYS.start(), *KEYS.end())
+    }
+
+    /// Takes the memory for so many keys, and returns how many it may have. The least are not counted.
+    fn fit(&mut self, keys: usize) -> usize {
+        let (wanted, Share(room, memory)) = (keys.min(self.keys_max()), self);
+        let bytes = wanted.saturating_sub(*KEYS.start()) * KEY_BYTES;
+        memory.shrink(bytes);
+        if room.keys.try_grow(memory, bytes) { wanted } else { KEYS.start() + memory.bytes() / KEY_BYTES }
     }
 }
 
@@ -95,7 +120,7 @@ impl Keys {
 
     /// Forgets the oldest keys beyond its part of the room. The part shrinks when other logs want one too.
     pub(crate) fn fit(&mut self) {
-        let Some(keys_max) = self.share.as_ref().map(Share::keys_max) else { return };
+        let Some(keys_max) = self.share.as_mut().map(|share| share.fit(self.order.len())) else { return };
         for oldest in self.order.drain(..self.order.len().saturating_sub(keys_max)) {
             self.known.remove(&oldest);
         }
@@ -114,6 +139,7 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
+
     use rtrans::TransId;
 
     use super::*;
@@ -147,9 +173,14 @@ mod tests {
             (0..60_000).for_each(|number| drop(keys.attempt(key(number), &room)));
             all.push(keys);
         }
+        // Each log has got its part only when the others have given back what they had beyond theirs.
         all.iter_mut().for_each(Keys::fit);
-        assert_eq!(all.iter().map(|keys| keys.known.len()).sum::<usize>(), SHARED_KEYS_MAX);
-        assert!(all.iter().all(|keys| keys.known.contains_key(&key(59_999).key)));
+        for keys in &mut all {
+            (60_000..120_000).for_each(|number| drop(keys.attempt(key(number), &room)));
+        }
+        assert_eq!(all.iter().map(|keys| keys.known.len()).sum::<usize>(), 400_000);
+        assert!(room.keys.reserved_bytes() > 390_000 * KEY_BYTES);
+        assert!(all.iter().all(|keys| keys.known.contains_key(&key(119_999).key)));
         all.truncate(1);
         assert_eq!(all[0].share.as_ref().unwrap().keys_max(), *KEYS.end());
     }

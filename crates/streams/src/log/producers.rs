@@ -7,6 +7,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use budget::{Room, Share};
 use futures_util::FutureExt;
 use futures_util::future::{Shared, ready};
 use rtrans::{AppendKey, Batch, KeyedAppend, Level, Log, TransId};
@@ -18,6 +19,10 @@ use crate::log::counting::Counting;
 
 /// How many producers of one log this process remembers. The one that has been silent for longest is forgotten first.
 const PRODUCERS_MAX: usize = 4096;
+
+/// It remembers so many even if their room is full, and each takes so much memory.
+const PRODUCERS_MIN: usize = 32;
+const PRODUCER_BYTES: usize = 2 << 10;
 
 /// How many batches of each are remembered. Kafka's clients have five under way at most.
 const BATCHES_MAX: usize = 8;
@@ -44,6 +49,7 @@ pub(crate) type Written = Shared<Answer<Appended>>;
 pub(crate) struct Producers {
     known: HashMap<u64, (Arc<Mutex<Producer>>, u64)>,
     turns: u64,
+    memory: Share,
 }
 
 /// Locked while one of its batches is put into the log's queue.
@@ -79,22 +85,24 @@ impl Sequence {
 
 impl Producers {
     /// Returns the producers whose last batches are in the log. Records that were there when it was opened are durable.
-    pub(crate) fn of_log(appends: &[KeyedAppend]) -> Producers {
+    pub(crate) fn of_log(appends: &[KeyedAppend], room: &Room) -> Producers {
         let mut producers = Producers::default();
         for (sequence, append) in
             appends.iter().filter_map(|append| Some((Sequence::of(append.key)?, append)))
         {
             let appended =
                 Appended { first: Some(append.first), records: append.count.into(), reached: Level::Disk };
-            let producer = producers.get(sequence.producer);
+            let producer = producers.get(sequence.producer, room);
             let mut producer = producer.try_lock().expect("nobody else has it yet");
             producer.note(sequence, appended.records, None, ready(Ok(appended)).boxed().shared());
         }
         producers
     }
 
-    pub(crate) fn get(&mut self, id: u64) -> Arc<Mutex<Producer>> {
-        if self.known.len() >= PRODUCERS_MAX && !self.known.contains_key(&id) {
+    pub(crate) fn get(&mut self, id: u64, room: &Room) -> Arc<Mutex<Producer>> {
+        let bytes = (self.known.len() + 1).saturating_sub(PRODUCERS_MIN) * PRODUCER_BYTES;
+        let mut has_room = || self.known.len() < PRODUCERS_MAX && room.try_grow(&mut self.memory, bytes);
+        if !self.known.contains_key(&id) && !has_room() {
             let oldest = self.known.iter().min_by_key(|(_, (_, turn))| *turn).map(|(id, _)| *id);
             self.known.retain(|id, _| Some(*id) != oldest);
         }
@@ -193,8 +201,10 @@ mod tests {
     fn a_producer_continues_after_its_batches_in_the_log_also_where_its_numbers_begin_anew() {
         let stored =
             |first, id| KeyedAppend { key: at(1, first).key(), first: TransId::new(id).unwrap(), count: 2 };
+        let room = Room::undivided(0);
         let other = KeyedAppend { key: AppendKey { digest: 5, ..at(1, 1).key() }, ..stored(0, 20) };
-        let producer = Producers::of_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other]).get(7);
+        let producer = Producers::of_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other], &room)
+            .get(7, &room);
         let producer = &mut producer.try_lock().unwrap();
         let outcomes = [at(1, (1 << 31) - 3), at(1, (1 << 31) - 1), at(1, 1), at(2, 0)]
             .map(|sent| admitted(producer, sent));

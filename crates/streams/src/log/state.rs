@@ -38,7 +38,7 @@ impl ConsumerState {
         still_for: Duration,
     ) -> ConsumerState {
         let next = TransId::after(status.position).max(log.first_id());
-        let next = (status.lag > 0).then(|| log.read(next).ok()?).flatten();
+        let next = (status.lag > 0).then(|| log.peek(next)).flatten();
         let waits = next.and_then(|next| Some(now.duration_since(next.appended_at?).unwrap_or(still_for)));
         ConsumerState { status, waits }
     }

@@ -133,7 +133,7 @@ impl StreamLog {
     }
 
     fn take_keys(&self, appends: Vec<KeyedAppend>) {
-        *locked(&self.producers) = Producers::of_log(&appends);
+        *locked(&self.producers) = Producers::of_log(&appends, &self.key_room.producers);
         *locked(&self.keys) = Keys::of_log(appends);
     }
 
@@ -295,7 +295,10 @@ impl StreamLog {
         let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
         let counting = Counting { flow: Arc::clone(&self.flow), bytes: append.body.len() };
         if let Some(sequence) = append.sequence {
-            let (producer, count) = (locked(&self.producers).get(sequence.producer), append.count()? as u64);
+            let (producer, count) = (
+                locked(&self.producers).get(sequence.producer, &self.key_room.producers),
+                append.count()? as u64,
+            );
             let written =
                 producer.lock().await.enqueue(log, append.batch()?, (sequence, count), counting).await?;
             return Ok(written.boxed());

@@ -365,6 +365,22 @@ impl Output {
         Ok(())
     }
 
+    pub(crate) fn scratch(&self) -> &Scratch {
+        &self.scratch
+    }
+
+    /// Returns the size of its chunks at the last look. It waits for nothing.
+    pub(crate) fn sealed_bytes(&self) -> u64 {
+        locked(&self.seen).sealed_bytes
+    }
+
+    /// Forgets the failures whose cause is gone. The next steps find those again that last.
+    pub(crate) fn forget_failures(&self) {
+        let mut seen = locked(&self.seen);
+        (seen.failure, seen.load_failure, seen.sealer_failure, seen.upkeep_failure) =
+            (None, None, None, None);
+    }
+
     /// Lets the tables and the keeper read the store from its start. What they knew of a store that has lost files is wrong.
     pub(crate) fn forget_store(&self) {
         *locked(&self.tables) = None;
@@ -421,7 +437,6 @@ impl Output {
 fn unsealed_bytes(plan: &Plan, log: &Reader, sealed: Option<TransId>) -> u64 {
     let first = TransId::after(sealed).max(log.first_id());
     let records = log.next_id().get().saturating_sub(first.get()).min(plan.cut.records.unwrap_or(u64::MAX));
-    let each =
-        (records > 0).then(|| log.read(first).ok()?).flatten().map_or(0, |record| record.bytes.len() as u64);
+    let each = (records > 0).then(|| log.peek(first)).flatten().map_or(0, |record| record.len as u64);
     records.saturating_mul(each).min(plan.cut.bytes)
 }

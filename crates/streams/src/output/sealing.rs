@@ -141,7 +141,8 @@ impl Output {
         let writer = plan.needs_writer().then(|| self.log.writer()).transpose()?;
         let opened = self.log.opened()?;
         let source = writer.map_or_else(|| Source::Reader(opened.reader.clone()), Source::Writer);
-        let mut sealer = Sealer::open_on(plan, source, &tables.store, &self.log.clock)?;
+        let mut sealer =
+            Sealer::open_on(plan, source, &tables.store, &self.log.clock)?.with_scratch(&self.scratch);
         let source = self.settings().source;
         if sealing != Sealing::Forced {
             sealer = sealer.questioning_first_chunk();

@@ -37,6 +37,7 @@ pub(super) struct Seen {
     pub(super) missing: Vec<String>,
     pub(super) rejected: Option<u64>,
     pub(super) misfits: u64,
+    pub(super) sealed_bytes: u64,
     /// When a record was last seen to be rejected, and why one of the last was.
     rejected_at: Option<Duration>,
     reason: Option<String>,
@@ -67,6 +68,7 @@ impl Seen {
         self.first_unsealed = first_unsealed;
         let Some(outlook) = outlook else { return };
         self.misfits = outlook.dataset.shape().map_or(0, Shape::misfits);
+        self.sealed_bytes = outlook.dataset.sealed_bytes();
         let rejected = outlook.dataset.rejected();
         // Records that were sealed before this process began are no news.
         if self.rejected.replace(rejected).map_or(outlook.misfits.is_some(), |before| rejected > before) {

@@ -46,7 +46,8 @@ impl Streams {
     /// Notes that a group is in use, so that it does not expire. It waits for nothing.
     pub fn keep_group(&self, group: &str) {
         let mut used = locked(&self.0.groups.used);
-        if !used.contains(group) {
+        // Groups without a position count too, and a client can make up any number of them.
+        if used.len() < 2 * GROUPS_MAX && !used.contains(group) {
             used.insert(group.to_owned());
         }
     }

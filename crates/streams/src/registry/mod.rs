@@ -10,7 +10,9 @@ use std::hash::RandomState;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use budget::Budget;
 use host::{Clock, locked};
+use quantity::show_bytes;
 use sealer::{Objects, Scratch};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex as Turn;
@@ -24,7 +26,7 @@ use crate::log::stream_log::StreamLog;
 use crate::output::Output;
 use crate::registry::groups::Groups;
 use crate::site::copies::TableCopies;
-use crate::site::name::{expect_stream_name, table_of};
+use crate::site::name::{expect_stream_name, table_in, table_of};
 use crate::site::rules::Rules;
 use crate::site::{OpenSite, Site};
 use crate::stream::named::Named;
@@ -34,6 +36,10 @@ use crate::task::Task;
 
 /// How many named streams keep their file handles. The others take them for each write.
 const AWAKE_MAX: usize = 64;
+
+/// With more awake streams than this, a log keeps no buffers after an append of so many bytes.
+const BUFFERED_MAX: usize = 8;
+const BUFFERED_BYTES_MAX: usize = 128 << 10;
 
 /// How many streams can be made or removed at a time.
 const CHANGES_MAX: usize = 8;
@@ -101,20 +107,21 @@ struct Unreadable {
 }
 
 impl Streams {
-    /// Returns an empty set of streams. The unsealed records of all of them share the room of `scratch`.
-    pub fn new(runtime: &Handle, scratch: &Scratch, clock: &Clock) -> Streams {
-        let streams = Streams::with(Some(runtime.clone()), scratch, clock);
+    /// Returns an empty set of streams. The unsealed records of all of them share the room of `scratch`, and
+    /// their keys and producers the rooms of the budget.
+    pub fn new(runtime: &Handle, scratch: &Scratch, budget: &Budget, clock: &Clock) -> Streams {
+        let streams = Streams::with(Some(runtime.clone()), scratch, KeyRoom::of(budget), clock);
         streams.watch(watching::sweep(streams.0.objects.clone()));
         streams
     }
 
     /// Like [`Streams::new`], without any task. The caller takes their steps, as a simulation does.
     pub fn by_hand(scratch: &Scratch, clock: &Clock) -> Streams {
-        Streams::with(None, scratch, clock)
+        Streams::with(None, scratch, KeyRoom::default(), clock)
     }
 
-    fn with(runtime: Option<Handle>, scratch: &Scratch, clock: &Clock) -> Streams {
-        let (key_room, site, groups, state, changing, hasher) = Default::default();
+    fn with(runtime: Option<Handle>, scratch: &Scratch, key_room: KeyRoom, clock: &Clock) -> Streams {
+        let (site, groups, state, changing, hasher) = Default::default();
         let (objects, paces) =
             (Objects::new(scratch, clock), [Pace::of_shared(), Pace::of_named()].map(Arc::new));
         let clock = clock.clone();
@@ -251,7 +258,32 @@ impl Streams {
         tables.chain(state.unreadable.keys()).cloned().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    pub(crate) fn keep_awake(&self, stream: &Stream) {
+    /// Returns the name of the stream that has a table. It waits for nothing.
+    pub fn name_of_table(&self, table: &str) -> Option<String> {
+        self.member(&Key::Table(table_of(table))).map(|stream| stream.name().to_owned())
+    }
+
+    /// Returns the name of the stream whose table is in a folder of the namespace. It waits for nothing.
+    pub fn name_of_folder(&self, folder: &str) -> Option<String> {
+        let likely = table_in(folder).map(|table| Vec::from_iter(self.member(&Key::Table(table.to_owned()))));
+        let has_it = |stream: &Stream| stream.named().is_some_and(|named| named.card().folder() == folder);
+        likely.unwrap_or_else(|| self.named()).into_iter().find(has_it).map(|stream| stream.name().to_owned())
+    }
+
+    /// Notes that a change has added so many bytes to a stream.
+    pub(crate) fn note_change(&self, stream: &Stream, bytes: usize) {
+        self.keep_awake(stream);
+        if bytes > BUFFERED_BYTES_MAX && locked(&self.0.state).awake.len() > BUFFERED_MAX {
+            stream
+                .log()
+                .last_opened()
+                .iter()
+                .flat_map(|opened| &opened.writer)
+                .for_each(rtrans::Log::free_buffers);
+        }
+    }
+
+    fn keep_awake(&self, stream: &Stream) {
         let is_awake = stream.is_awake();
         if is_awake.load(Ordering::Relaxed) || is_awake.swap(true, Ordering::Relaxed) {
             return;
@@ -334,11 +366,21 @@ impl Streams {
         let mut conditions: Vec<_> = state.unreadable.iter().map(unreadable).collect();
         drop(state);
         if site.room.is_full() {
-            conditions
-                .push(Concern::LogFull.because(format!("no stream takes records: {}", site.lacks_room())));
+            let largest = self.largest().unwrap_or_default();
+            conditions.push(
+                Concern::LogFull.because(format!("no stream takes records: {}{largest}", site.lacks_room())),
+            );
         }
         conditions.extend(self.named().iter().flat_map(Stream::health));
         conditions
+    }
+
+    /// Returns the end of a sentence that names the stream which takes the most room on the disk.
+    fn largest(&self) -> Option<String> {
+        let sizes = self.named().into_iter().map(|stream| (stream.disk_bytes(), stream));
+        let ([log, table], stream) = sizes.max_by_key(|([log, table], _)| log + table)?;
+        let (name, log, table) = (stream.name(), show_bytes(log), show_bytes(table));
+        Some(format!("; the largest stream is {name}, with {log} in its log and {table} in its table"))
     }
 
     /// Ends all tasks, and closes the logs. It may wait for the disk, but not for a store.

@@ -29,6 +29,9 @@ const NEXT_LOG: &str = "log.next";
 /// It is in a log until the store has noted that this log continues the table. It has the erasures under the log's numbers.
 const JOINING: &str = "joining.json";
 
+/// The names of the files that stand for heavy work begin with this.
+const WORK: &str = "working.";
+
 /// A longer file is none of ours.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -46,6 +49,7 @@ enum Erasures<T> {
 pub(crate) struct StreamsDir {
     disk: Disk,
     simulated: Option<Folders>,
+    is_real: bool,
     /// `None` for a directory that is only read.
     _lock: Option<DirLock>,
 }
@@ -61,7 +65,12 @@ pub(crate) struct NoCard {
 impl StreamsDir {
     /// Opens a directory, which no other process can have meanwhile. It is made if necessary.
     pub(crate) fn open(dir: &Path) -> Result<StreamsDir, Error> {
-        StreamsDir::open_on(Disk::open(dir)?, None)
+        let dir = StreamsDir { is_real: true, ..StreamsDir::open_on(Disk::open(dir)?, None)? };
+        for folder in [STREAMS, REMOVED, SET_ASIDE] {
+            dir.make_private(Path::new(folder));
+        }
+        dir.folders(STREAMS)?.iter().for_each(|table| dir.make_log_private(table));
+        Ok(dir)
     }
 
     pub(crate) fn open_on(disk: Disk, simulated: Option<Folders>) -> Result<StreamsDir, Error> {
@@ -72,12 +81,28 @@ impl StreamsDir {
             }
         })?;
         [STREAMS, REMOVED].into_iter().try_for_each(|name| disk.create_dir_all(Path::new(name)))?;
-        Ok(StreamsDir { disk, simulated, _lock: Some(lock) })
+        Ok(StreamsDir { disk, simulated, is_real: false, _lock: Some(lock) })
+    }
+
+    /// Keeps the other users of the machine out of a folder, if it is on a real disk.
+    fn make_private(&self, folder: &Path) {
+        let path = self.root().join(folder);
+        if self.is_real
+            && let Err(error) = if_there(host::make_private(&path))
+        {
+            tracing::warn!(path = %path.display(), %error, "other users of this machine can read it");
+        }
+    }
+
+    fn make_log_private(&self, table: &str) {
+        for name in ["", LOG, NEXT_LOG] {
+            self.make_private(&of_stream(table, name));
+        }
     }
 
     /// Opens a directory that a daemon may have, in order to read it.
     pub(crate) fn open_to_read(dir: &Path) -> Result<StreamsDir, Error> {
-        Ok(StreamsDir { disk: Disk::open_existing(dir)?, simulated: None, _lock: None })
+        Ok(StreamsDir { disk: Disk::open_existing(dir)?, simulated: None, is_real: true, _lock: None })
     }
 
     /// Fails if the directory was moved, or its disk is not mounted any more. Logs are opened by their paths.
@@ -148,6 +173,7 @@ impl StreamsDir {
     pub(crate) fn make_log(&self, table: &str, clock: &Clock) -> Result<(), Error> {
         self.expect_in_place()?;
         self.disk.create_dir_all(&of_stream(table, LOG))?;
+        self.make_log_private(table);
         Ok(self.home_of(table, table).new_writer(clock)?.close()?)
     }
 
@@ -170,6 +196,7 @@ impl StreamsDir {
         self.expect_in_place()?;
         self.remove_next_log(table)?;
         self.disk.create_dir_all(&of_stream(table, NEXT_LOG))?;
+        self.make_log_private(table);
         Ok(self.home_at(&of_stream(table, NEXT_LOG), table))
     }
 
@@ -229,6 +256,33 @@ impl StreamsDir {
         Ok(self.disk.publish_file(path, &checksum::add(&json(&Erasures::Keyed { requests })?))?)
     }
 
+    /// Returns the marks of the heavy jobs in a stream. They are only hints, so none of these methods fails.
+    pub(crate) fn work_marks(&self, table: &str) -> Vec<String> {
+        let entries = self.disk.list(&of_stream(table, "")).unwrap_or_default();
+        entries.iter().filter_map(|entry| Some(entry.name.to_str()?.strip_prefix(WORK)?.to_owned())).collect()
+    }
+
+    pub(crate) fn mark_work(&self, table: &str, mark: &str) {
+        drop(self.disk.create_file(&of_stream(table, &format!("{WORK}{mark}"))));
+    }
+
+    pub(crate) fn unmark_work(&self, table: &str, mark: &str) {
+        drop(self.disk.remove_file(&of_stream(table, &format!("{WORK}{mark}"))));
+    }
+
+    /// Returns the size of the files of a stream's log, as far as they can be seen.
+    pub(crate) fn log_bytes(&self, table: &str) -> u64 {
+        self.bytes_below(&of_stream(table, LOG))
+    }
+
+    fn bytes_below(&self, folder: &Path) -> u64 {
+        let of_entry = |entry: host::Entry| match (entry.kind, folder.join(entry.name)) {
+            (host::Kind::File, path) => self.disk.stat(&path).map_or(0, |stat| stat.len),
+            (_, path) => self.bytes_below(&path),
+        };
+        self.disk.list(folder).unwrap_or_default().into_iter().map(of_entry).sum()
+    }
+
     /// `None` if the file is missing or cannot be read. It only has hints.
     pub(crate) fn groups(&self) -> Option<BTreeMap<String, u64>> {
         serde_json::from_slice(&self.read(Path::new(GROUPS)).ok()??).ok()
@@ -265,6 +319,7 @@ impl StreamsDir {
     pub(crate) fn set_aside(&self, table: &str) -> Result<PathBuf, Error> {
         let name = later_folder(table, &random_id());
         self.disk.create_dir_all(Path::new(SET_ASIDE))?;
+        self.make_private(Path::new(SET_ASIDE));
         self.move_stream(table, SET_ASIDE, &name).map(|()| self.root().join(SET_ASIDE).join(name))
     }
 

@@ -22,6 +22,8 @@ pub(super) struct Watched {
     since: Option<Duration>,
     /// Why the rules could not be applied the last time.
     pub(super) not_trimmed: Option<Error>,
+    /// The size of its log. It is only looked at while the disk is short.
+    log_bytes: u64,
 }
 
 impl Stream {
@@ -30,8 +32,16 @@ impl Stream {
         locked(&self.0.watched).since = Some(self.0.log.clock.monotonic());
         let conditions = watch::look(&self.0.log, &self.keep(), &self.0.progress);
         self.0.log.fit_keys();
+        let short = self.named().filter(|named| named.site.room.is_short());
+        let log_bytes = short.map_or(0, |named| named.site.dir.log_bytes(&named.table));
         let mut watched = locked(&self.0.watched);
-        (watched.conditions, watched.since) = (conditions, None);
+        (watched.conditions, watched.since, watched.log_bytes) = (conditions, None, log_bytes);
+    }
+
+    /// Returns how much its log and its table take on a disk that is short. A table in a bucket takes nothing. It waits for nothing.
+    pub(crate) fn disk_bytes(&self) -> [u64; 2] {
+        let local = self.0.own.as_ref().filter(|own| own.named.site.site.store.url().starts_with("file:"));
+        [locked(&self.0.watched).log_bytes, local.map_or(0, |own| own.output.sealed_bytes())]
     }
 
     /// Like [`Stream::look`], and notes a crash as a condition.
@@ -94,7 +104,7 @@ impl Stream {
 }
 
 impl Own {
-    fn with_own_conditions(&self, of_parts: Vec<Condition>) -> Vec<Condition> {
+    fn with_own_conditions(&self, mut of_parts: Vec<Condition>) -> Vec<Condition> {
         let (named, name) = (&self.named, &self.named.name);
         let of_stream = |condition, needs_take_over| Condition {
             stream: Some(name.clone()),
@@ -108,6 +118,12 @@ impl Own {
         // away, because that would take the whole daemon out of service.
         if let Some(away) = of_parts.iter().find(|condition| condition.concern == Concern::LogAway) {
             return vec![of_stream(Concern::TableFailing.because(away.what.clone()), true)];
+        }
+        if let Some(why) = named.deaths.pause() {
+            use Concern::{RecordsUnsealed, SealerFailing, SealerStuck, TableFailing, UpkeepFailing};
+            let follows = [RecordsUnsealed, SealerFailing, SealerStuck, TableFailing, UpkeepFailing];
+            of_parts.retain(|condition| !follows.contains(&condition.concern));
+            of_parts.push(Concern::TablePaused.because(why));
         }
         let failing = |what| Concern::UpkeepFailing.because(what);
         let erasure =

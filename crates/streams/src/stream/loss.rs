@@ -123,7 +123,8 @@ impl Own {
         let (erased, doubted_upto) = named.erasures.never_again()?;
         let mender = || {
             Ok::<_, Error>(
-                Mender::open(&plan, &log, &store)?.map(|mender| mender.without(&erased, doubted_upto)),
+                Mender::open(&plan, &log, &store)?
+                    .map(|mender| mender.without(&erased, doubted_upto).with_scratch(output.scratch())),
             )
         };
         match abandon_pin(&store, clock) {

@@ -1,5 +1,6 @@
 //! `Stream`: one log, and the datasets that are made of it. A stream with a name has one table, which shapes itself.
 
+mod deaths;
 pub(crate) mod erasure;
 pub(crate) mod figures;
 mod health;
@@ -101,9 +102,11 @@ impl Stream {
         Stream::of(StreamLog::new(home, clock, &KeyRoom::default()), scratch, None)
     }
 
-    /// Nothing is read yet, so that a thousand streams can start at once.
+    /// Its log is not read yet, so that a thousand streams can start at once.
     pub(crate) fn of(log: StreamLog, scratch: &Scratch, named: Option<Named>) -> Stream {
         let (log, (progress, watched, is_ended)) = (Arc::new(log), Default::default());
+        let guarded = |named: &Named| scratch.guarded_by(Arc::<deaths::Deaths>::clone(&named.deaths));
+        let scratch = &named.as_ref().map_or_else(|| scratch.clone(), guarded);
         let own = named.map(Arc::new).map(|named| {
             let source: Arc<dyn PlanSource> = Arc::<Named>::clone(&named);
             let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
@@ -361,6 +364,7 @@ impl Stream {
     /// # Errors
     /// Those of [`Log::close`].
     pub fn close(&self) -> Result<(), Error> {
+        self.named().inspect(|named| named.deaths.close());
         Ok(self.0.log.close()?)
     }
 }

@@ -18,6 +18,7 @@ use crate::site::card::Card;
 use crate::site::cards::Stored;
 use crate::site::name::{RECORDS, SEALER, table_of};
 use crate::site::settings::{InForce, remember_if_looser, remember_option};
+use crate::stream::deaths::Deaths;
 use crate::stream::numbers::Numbers;
 use crate::stream::pinning::Pinning;
 use crate::stream::requests::Erasures;
@@ -49,10 +50,11 @@ pub(crate) struct Named {
     pub(super) erasures: Erasures,
     pub(super) numbers: Numbers,
     pub(super) pinning: Arc<Pinning>,
+    pub(crate) deaths: Arc<Deaths>,
 }
 
 impl Named {
-    /// Reads nothing, and writes the card only if an option is new to it.
+    /// Reads only its folder, and writes the card only if an option is new to it.
     pub(crate) fn new(card: Card, site: &Arc<OpenSite>) -> Named {
         let (table, in_force) = (table_of(&card.name), InForce::of(&card, &site.rules()));
         let (numbers, (revision, deciding, stored, is_current)) =
@@ -61,6 +63,7 @@ impl Named {
             name: card.name.clone(),
             erasures: Erasures::new(&site.dir, &table),
             pinning: Arc::new(Pinning::new(site)),
+            deaths: Arc::new(Deaths::read(&site.dir, &table, &card.name)),
             site: Arc::clone(site),
             now: Mutex::new((Arc::new(card), Arc::new(in_force))),
             table,
@@ -71,6 +74,7 @@ impl Named {
             numbers,
         };
         named.take_rules();
+        named.deaths.pause().inspect(|why| tracing::warn!("{why}"));
         named
     }
 
@@ -285,6 +289,8 @@ impl PlanSource for Named {
     fn report(&self, event: Event<'_>) {
         let stream = self.name.as_str();
         match event {
+            // Its condition says more.
+            _ if self.deaths.pause().is_some() => {}
             Event::Sealed(chunk, _) => {
                 tracing::debug!(stream, last = chunk.last_transid, "records were sealed");
             }

@@ -50,7 +50,8 @@ impl Stream {
     /// Those of [`Stream::snapshot`] and of [`Dataset::newest_rows`].
     pub async fn newest_rows(&self, count: usize) -> Result<NewestRows, Error> {
         let (table, store) = (self.snapshot().await?, self.own()?.named.table_store());
-        blocking(move || Ok(table.newest_rows(&store, count)?)).await
+        let scratch = self.0.scratch.clone();
+        blocking(move || Ok(table.newest_rows_within(&scratch, &store, count)?)).await
     }
 
     /// Returns the folder of its table in the namespace.
@@ -69,6 +70,15 @@ impl Stream {
         let output = &self.own()?.output;
         let own = Arc::clone(output);
         output.unless_silent(blocking(move || Ok(work(&own)?))).await
+    }
+
+    /// Lets a paused table work again. Returns whether it was paused.
+    pub(crate) fn resume(&self) -> Result<bool, Error> {
+        let Own { named, output } = self.own()?;
+        let was_paused = named.deaths.resume();
+        output.forget_failures();
+        output.wake();
+        Ok(was_paused)
     }
 
     /// Takes a step of the sealer of one of its datasets, and returns when to do it again.

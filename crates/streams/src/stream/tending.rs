@@ -20,7 +20,7 @@ pub(crate) struct Pace {
     seal: [Duration; 2],
     /// Whether a step comes early after an append.
     looks_after_appends: bool,
-    /// The steps that may run at a time. Each sealer has a chunk in memory, and so has each keeper.
+    /// The steps that may run at a time. Those that make files also wait for their memory.
     logs: Semaphore,
     tables: Semaphore,
     sealers: Semaphore,

@@ -10,6 +10,7 @@ mod loss;
 mod pin;
 mod record_numbers;
 mod report;
+mod resume;
 mod rm;
 mod set;
 mod show;
@@ -38,6 +39,7 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         StreamCommand::AcceptLoss { stream, yes: false, server } => {
             loss::run_if_confirmed(&stream.name, server, settings)
         }
+        StreamCommand::Resume { stream, server } => resume::run(&stream.name, server, settings),
         StreamCommand::RmConsumer { stream, consumer, server } => {
             rm::consumer(&stream.name, consumer, server, settings)
         }

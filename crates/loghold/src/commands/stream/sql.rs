@@ -36,8 +36,13 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit
         return Err(Failure::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint));
     }
     let access = if has_key { with_key(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
+    // The engine takes one file of authorities, in place of those of the system.
+    let trusted = settings.given.ca_file.last().filter(|_| catalog.starts_with("https:"));
+    let trust = trusted
+        .map(|file| format!("SET ca_cert_file = {}; ", sql_text(&file.to_string_lossy())))
+        .unwrap_or_default();
     let setup = format!(
-        "LOAD httpfs; LOAD avro; LOAD iceberg; ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",
+        "LOAD httpfs; LOAD avro; LOAD iceberg; {trust}ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",
         sql_text(&catalog),
         namespace.replace('"', "\"\"")
     );

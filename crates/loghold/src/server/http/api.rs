@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
 
+use budget::Room;
 use host::Clock;
-use http_server::Server;
+use http_server::{Patience, Server};
 use quantity::milliseconds;
 use serde_json::Value;
 use streams::Streams;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::server::budget::Budget;
 use crate::server::daemon::Daemon;
 use crate::server::http::events::Events;
 use crate::server::http::history::History;
@@ -35,7 +35,7 @@ pub(super) struct Api {
     pub(super) description: Value,
     pub(super) events: Arc<Events>,
     pub(super) history: Mutex<History>,
-    pub(super) bodies: Budget,
+    pub(super) bodies: Room,
     pub(super) event_streams: Places,
     pub(super) readers: Places,
     /// Followers have places of their own. They stay for long, and must not keep out other readers.
@@ -49,19 +49,32 @@ pub(super) struct Places(Arc<Semaphore>);
 
 impl Api {
     pub(super) fn new(daemon: &Arc<Daemon>, rest: &Arc<Rest>, description: Value) -> Api {
-        let places = |count| Places(Arc::new(Semaphore::new(count)));
+        let budget = &daemon.budget;
+        // Long answers leave some of the connections to appends and probes.
+        let places = |count: usize, part: usize| {
+            Places(Arc::new(Semaphore::new(count.min(budget.connections / part))))
+        };
+        let (event_streams, readers, followers) =
+            (places(STREAMS_MAX, 2), places(READERS_MAX, 8), places(READERS_MAX, 4));
+        let (all, memory) =
+            ([&event_streams, &readers, &followers].map(|own| Arc::clone(&own.0)), budget.answers.clone());
+        let is_crowded =
+            move || memory.waiting() > 0 || all.iter().any(|places| places.available_permits() == 0);
         Api {
             daemon: Arc::clone(daemon),
             rest: Arc::clone(rest),
-            server: daemon.credentials.server(),
+            server: daemon
+                .credentials
+                .server(budget)
+                .with_patience(Patience { stall_max: None, is_crowded: Some(Arc::new(is_crowded)) }),
             description,
             events: Events::new(unix_ms()),
             history: Mutex::default(),
-            bodies: daemon.budget.clone(),
-            event_streams: places(STREAMS_MAX),
-            readers: places(READERS_MAX),
-            followers: places(READERS_MAX),
-            peekers: places(PEEKERS_MAX),
+            bodies: daemon.budget.bodies.clone(),
+            event_streams,
+            readers,
+            followers,
+            peekers: places(PEEKERS_MAX, 1),
         }
     }
 

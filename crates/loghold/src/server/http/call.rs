@@ -9,7 +9,8 @@ use hyper::header::HeaderMap;
 use crate::server::daemon::Now;
 use crate::server::http::api::Api;
 use crate::server::http::reply::Problem;
-use crate::server::token::{Scope, Scopes};
+use crate::server::refusals::Sender;
+use crate::server::rights::{Rights, Scope};
 
 /// Who can send requests through a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,14 +32,27 @@ pub(super) struct Call {
     /// Empty unless the route takes a body.
     pub(super) body: Body,
     pub(super) client: Client,
-    pub(super) scopes: Scopes,
+    pub(super) sender: Sender,
 }
 
 impl Call {
+    /// Fails unless the caller has a scope for the stream of the path, or else for everything.
     pub(super) fn expect(&self, scope: Scope) -> Result<(), Problem> {
-        let what = || Problem::new("no_scope", format!("this needs a token with the scope {}", scope.name()));
-        self.scopes.has(scope).then_some(()).ok_or_else(what)
+        let rights = &self.sender.rights;
+        if allows(rights, scope, self.stream.as_deref()) {
+            return Ok(());
+        }
+        let which = match &self.stream {
+            _ if !rights.has_for_some(scope) => String::new(),
+            Some(stream) => format!(" for the stream {stream}"),
+            None => " for all streams".to_owned(),
+        };
+        Err(Problem::new("no_scope", format!("this needs a token with the scope {}{which}", scope.name())))
     }
+}
+
+pub(super) fn allows(rights: &Rights, scope: Scope, stream: Option<&str>) -> bool {
+    stream.map_or_else(|| rights.has(scope), |stream| rights.has_for(scope, stream))
 }
 
 /// Runs work that may wait for disks in a thread of its own, so that it does not delay connections.

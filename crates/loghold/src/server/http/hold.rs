@@ -26,6 +26,7 @@ use crate::process::input::as_utf8;
 use crate::process::stop_signal::Until;
 use crate::reports::chunk::{BlocksReport, ChunkReport, order};
 use crate::reports::fleet::{FleetReport, report};
+use crate::server::http::body;
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::coverage::{self, Run};
 use crate::server::http::headers::expect_plain_body;
@@ -363,7 +364,7 @@ pub(super) async fn assign(
     Assigning { name }: Assigning,
 ) -> Result<Json<Assigned>, Problem> {
     expect_plain_body(&headers)?;
-    let (body, share) = api.bodies.read(&headers, body, INPUT_BYTES_MAX).await?;
+    let (body, share) = body::read(&api.bodies, &headers, body, INPUT_BYTES_MAX).await?;
     if body.trim_ascii().is_empty() {
         return Err(Problem::invalid(
             "the request has no descriptors: `[]` wants nothing, and removes all chunks",

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use axum::body::Body;
+use budget::Share;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use intake::{Error, Media, Packing};
 use streams::Form;
 
-use crate::server::budget::{SMALL_BYTES_MAX, Share};
 use crate::server::http::api::Api;
+use crate::server::http::body::{self, SMALL_BYTES_MAX};
 use crate::server::http::call::blocking;
 use crate::server::http::headers::{packing, single};
 use crate::server::http::reply::Problem;
@@ -58,7 +59,7 @@ pub(super) async fn unpacked(
     bytes_max: usize,
 ) -> Result<(Bytes, Share), Problem> {
     let packing = packing(headers)?;
-    let (body, mut share) = api.bodies.read(headers, body, bytes_max).await?;
+    let (body, mut share) = body::read(&api.bodies, headers, body, bytes_max).await?;
     let Some(packing) = packing else { return Ok((body, share)) };
     let sizes = GROWTH * body.len()..bytes_max;
     let unpack = move |body: &Bytes, limit| packing.unpack(body, limit).map(Bytes::from);

@@ -1,6 +1,7 @@
 //! `/v1/log`: translates requests into calls of a stream, for programs that do not use the library.
 
 use axum::body::Body;
+use budget::Share;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
@@ -20,7 +21,6 @@ use crate::reports::path::PathReport;
 use crate::reports::protocol::{Appended, FRAMES, Trimmed};
 use crate::reports::served_log::RECORD_BYTES_MAX;
 use crate::reports::table::ConsumerReport;
-use crate::server::budget::Share;
 use crate::server::http::api::Api;
 use crate::server::http::call::{Call, Client, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parsed, single};
@@ -29,8 +29,8 @@ use crate::server::http::log_stream::{RUNS_BEHIND_MAX, RecordStream, Wanted};
 use crate::server::http::parameters::{
     Age, Beginning, Count, Nothing, Record, Rule, Safety, Size, Switch, TypeNo, is_on,
 };
-use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, of_kind};
-use crate::server::token::Scope;
+use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, streamed};
+use crate::server::rights::Scope;
 
 /// The default number of records in an answer that does not follow the log.
 const RECORDS: u64 = 1000;
@@ -181,7 +181,7 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
         let (own, own_name) = (stream.clone(), name.clone());
         let is_known = blocking(move || Ok(own.reader()?.consumer_status(&own_name)?.is_some())).await?;
         if !is_known && daemon.streams.change(To::Stream(&stream), Join(name.clone(), start)).await? {
-            say_joined(&call.api, &stream, &name);
+            say_joined(&call, &stream, &name);
         }
     }
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
@@ -189,18 +189,22 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let is_named = call.stream.is_some();
     let begun = blocking(move || Ok((stream.read(&read)?, is_named.then(|| stream.reader()).transpose()?)));
     let ((follow, rollback), named) = begun.await?;
+    let memory = daemon.budget.answers.clone();
     tokio::task::spawn_blocking(move || {
-        RecordStream::new(follow, named, wanted, sender).send(rollback.as_ref(), &running);
+        RecordStream::new(follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running);
         drop(place);
     });
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
-    Ok(of_kind(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
+    Ok(streamed(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
 }
 
-fn say_joined(api: &Api, stream: &Stream, consumer: &str) {
-    let said =
-        format!("{} has the new consumer {consumer}, and keeps its records for it", stream.home().called());
-    api.daemon.notes().say(&said);
+fn say_joined(call: &Call, stream: &Stream, consumer: &str) {
+    let said = format!(
+        "{} has the new consumer {consumer}, and keeps its records for it, asked by {}",
+        stream.home().called(),
+        call.sender
+    );
+    call.api.daemon.notes().say(&said);
 }
 
 pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
@@ -255,7 +259,7 @@ pub(super) async fn commit(
             (committed, _) => committed?,
         };
     if is_new {
-        say_joined(&call.api, &stream, &name);
+        say_joined(&call, &stream, &name);
     }
     Ok(Json(LogReport::of(&stream, state)))
 }

@@ -1,7 +1,10 @@
 //! Reads the log for a program, and sends it the records as lines of JSON or as server-sent events.
 
+use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
+use budget::{Room, Share};
 use bytes::Bytes;
 use chunk_store::is_given_up;
 use rtrans::{Error, Follow, Reader, Record, TransId};
@@ -9,7 +12,7 @@ use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
 use crate::reports::record::{RecordReport, report};
-use crate::server::http::events::written;
+use crate::server::held::holding;
 use crate::server::http::reply::Problem;
 
 /// Records are sent together when they reach this size, or when no further record is available yet.
@@ -44,9 +47,18 @@ pub(super) struct RecordStream {
     named: Option<Reader>,
     /// How many records may still be sent.
     left: u64,
+    out: Outlet,
+}
+
+/// The way to a reader. A write fails once that has gone away.
+#[derive(Debug)]
+struct Outlet {
     /// What was collected, and not sent yet.
     run: Vec<u8>,
     to: mpsc::Sender<Bytes>,
+    room: Room,
+    /// The memory for the records that were read last. The runs that are made of them keep it until they are sent.
+    share: Option<Arc<Share>>,
 }
 
 /// A record as it is sent.
@@ -63,9 +75,15 @@ impl RecordStream {
         follow: Follow,
         named: Option<Reader>,
         reading: Wanted,
-        to: mpsc::Sender<Bytes>,
+        (to, room): (mpsc::Sender<Bytes>, Room),
     ) -> RecordStream {
-        RecordStream { left: reading.records_max, reading, follow, named, run: Vec::new(), to }
+        RecordStream {
+            left: reading.records_max,
+            reading,
+            follow,
+            named,
+            out: Outlet { run: Vec::new(), to, room, share: None },
+        }
     }
 
     /// Sends records until there are no more, the reader disconnects, or the server ends. A rollback of the record
@@ -77,13 +95,14 @@ impl RecordStream {
         let mut looks = 0;
         while self.left > 0 {
             let first = self.follow.position();
-            let next = match self.follow.next_within(Duration::ZERO) {
+            let next = match self.next(Duration::ZERO) {
                 Ok(None) => {
-                    let is_listening = self.flush() && running.has_changed().is_ok();
+                    let is_listening = self.out.flush().is_ok() && running.has_changed().is_ok();
+                    self.out.share = None;
                     if !self.reading.follows || !is_listening {
                         return;
                     }
-                    self.follow.next_within(LOOK_EVERY)
+                    self.next(LOOK_EVERY)
                 }
                 next => next,
             };
@@ -99,7 +118,11 @@ impl RecordStream {
                 return;
             }
         }
-        self.flush();
+        drop(self.out.flush());
+    }
+
+    fn next(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
+        self.follow.next_announced(timeout, &mut |bytes| self.out.reserve(bytes))
     }
 
     fn has_passed_given_up(&self, first: Option<TransId>) -> bool {
@@ -115,46 +138,70 @@ impl RecordStream {
         is_told && self.follow.position().is_some()
     }
 
-    /// Sends what was collected. Returns whether the reader is still connected, as the other methods do.
-    fn flush(&mut self) -> bool {
-        let run = std::mem::take(&mut self.run);
-        if run.is_empty() { !self.to.is_closed() } else { self.to.blocking_send(run.into()).is_ok() }
-    }
-
+    /// Returns whether the reader is still connected, as the next methods do.
     fn add(&mut self, record: &Record) -> bool {
         if !self.reading.types.is_empty() && !self.reading.types.contains(&record.type_no.0) {
             return true;
         }
         self.left -= 1;
         let sent = Sent { record: report(record), at: self.follow.place(record.id).to_string() };
-        if self.reading.as_events {
-            self.run.extend(written(&format!("id: {}\n", sent.at), "record", &sent));
-        } else {
-            self.add_line(&sent);
-        }
-        self.run.len() < RUN_BYTES || self.flush()
+        let head = self.reading.as_events.then(|| format!("id: {}\nevent: record\n", sent.at));
+        self.out.put(head.as_deref(), &sent).is_ok()
     }
 
     /// Sends an error in place of the records that it concerns.
     fn tell(&mut self, error: &Error) -> bool {
         let problem = Problem::from(error.clone());
-        if self.reading.as_events {
-            self.run.extend(written("", "problem", &problem));
+        let put = if self.reading.as_events {
+            self.out.put(Some("event: problem\n"), &problem)
         } else {
-            self.add_line(&serde_json::json!({ "problem": problem }));
-        }
-        self.flush()
-    }
-
-    fn add_line(&mut self, value: &impl Serialize) {
-        // Writing to memory cannot fail.
-        let _cannot_fail = serde_json::to_writer(&mut self.run, value);
-        self.run.push(b'\n');
+            self.out.put(None, &serde_json::json!({ "problem": problem }))
+        };
+        put.and_then(|()| self.out.flush()).is_ok()
     }
 
     fn ping(&mut self) -> bool {
         let blank: &[u8] = if self.reading.as_events { b":\n\n" } else { b"\n" };
-        self.run.extend_from_slice(blank);
-        self.flush()
+        self.out.write_all(blank).and_then(|()| self.out.flush()).is_ok()
+    }
+}
+
+impl Outlet {
+    /// Waits for the memory to read so many bytes of the log, and to copy a record out of them. It gives its share up first.
+    fn reserve(&mut self, bytes: usize) {
+        // The next write notices a reader that has gone away.
+        drop(self.flush());
+        self.share = None;
+        self.share = Some(Arc::new(self.room.wait_for(2 * bytes + RUN_BYTES)));
+    }
+
+    /// Writes a line of JSON, or an event with the lines that come before its data.
+    fn put(&mut self, head: Option<&str>, value: &impl Serialize) -> io::Result<()> {
+        head.map_or(Ok(()), |head| write!(self, "{head}data: "))?;
+        serde_json::to_writer(&mut *self, value)?;
+        self.write_all(if head.is_some() { b"\n\n" } else { b"\n" })
+    }
+}
+
+/// The JSON of a long record is sent in runs while it is made, because it can have six times the record's bytes.
+impl Write for Outlet {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let (taken, _) = bytes.split_at(bytes.len().min(RUN_BYTES - self.run.len()));
+        self.run.extend_from_slice(taken);
+        if self.run.len() == RUN_BYTES {
+            self.flush()?;
+        }
+        Ok(taken.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let run = std::mem::take(&mut self.run);
+        let is_there = if run.is_empty() {
+            !self.to.is_closed()
+        } else {
+            self.to.blocking_send(holding(run.into(), self.share.clone())).is_ok()
+        };
+        if is_there { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 }

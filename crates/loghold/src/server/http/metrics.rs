@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use axum::body::Body;
+use budget::Budget;
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use fleet::Outlook;
 use http_server::Times;
@@ -27,11 +28,13 @@ use crate::server::http::api::Api;
 use crate::server::http::call::Call;
 use crate::server::http::headers::accepts;
 use crate::server::http::log::LogReport;
+use crate::server::http::memory_metrics;
 use crate::server::http::parameters::Nothing;
 use crate::server::http::process::Process;
 use crate::server::http::reply::{OPEN_METRICS, PLAIN_METRICS, Problem, text};
 use crate::server::http::stream_metrics::StreamMetrics;
 use crate::server::jobs::FollowerLag;
+use crate::server::refusals::Kind;
 
 /// The most consumers that have a value of their own.
 const CONSUMERS_MAX: usize = 100;
@@ -71,6 +74,8 @@ pub(super) struct Snapshot {
     pub(super) appends_refused: Option<u64>,
     /// The bytes of the files of snapshots: in memory, and on the disk.
     pub(super) scratch: [u64; 2],
+    pub(super) budget: Budget,
+    pub(super) refusals: Vec<(Kind, u64)>,
     pub(super) catalog_answers: [u64; 3],
     pub(super) followers: Vec<FollowerLag>,
     /// The fleet that this worker belongs to.
@@ -119,6 +124,8 @@ impl Snapshot {
             sealers,
             appends_refused: log.map(Stream::appends_refused),
             scratch: [scratch.memory_bytes(), scratch.disk_bytes()],
+            budget: daemon.budget.clone(),
+            refusals: daemon.refusals.counts(),
             catalog_answers: api.rest.answers(),
             followers: daemon.jobs().iter().filter_map(|job| job.lag()).collect(),
             fleet: daemon.health.fleet.outlook(),
@@ -216,11 +223,22 @@ impl Collector for Snapshot {
         self.write_fleet(&mut writer)?;
         self.write_served(&mut writer)?;
         self.write_syncs(&mut writer)?;
+        self.write_refusals(&mut writer)?;
+        memory_metrics::write(&self.budget, &mut writer)?;
         self.write_lags(&mut writer)
     }
 }
 
 impl Snapshot {
+    fn write_refusals(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let help = "Appends that were refused for any reason, by HTTP or Kafka's protocol, with the name of their token";
+        let mut metric = writer.0.encode_descriptor("refused_appends", help, None, MetricType::Counter)?;
+        self.refusals.iter().try_for_each(|(Kind { stream, token, reason }, refused)| {
+            let labels = [("stream", stream.as_str()), ("token", token), ("reason", reason)];
+            count(*refused).encode(metric.encode_family(&labels)?)
+        })
+    }
+
     fn write_hold(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let totals = &self.totals;
         let mut build =

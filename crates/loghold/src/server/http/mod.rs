@@ -14,6 +14,7 @@ mod hold;
 mod intake;
 mod log;
 mod log_stream;
+mod memory_metrics;
 mod metrics;
 mod openapi;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
@@ -90,14 +91,14 @@ impl Http {
         running: watch::Receiver<()>,
     ) {
         let router = Arc::clone(&self.router);
-        let answer = move |request| router.answer(request, client);
+        let answer = move |request, address| router.answer(request, (client, address));
         let end = async {
             tokio::select! {
                 () = end_of(running) => {}
                 () = end_of(self.api.daemon.running()) => {}
             }
         };
-        server.serve(listener, answer, end).await;
+        server.serve_peers(listener, answer, end).await;
     }
 
     /// Passes the events of a hold on, until it is closed.

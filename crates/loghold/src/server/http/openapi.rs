@@ -24,6 +24,8 @@ pub(super) fn of(routes: &[Route]) -> Value {
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Loghold", "version": env!("CARGO_PKG_VERSION") },
+        // A proxy may have put the API below a path, so the address is relative to this document.
+        "servers": [{ "url": "." }],
         "paths": paths,
         "components": {
             "schemas": schemas.take_definitions(true),

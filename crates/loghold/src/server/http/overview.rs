@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use futures_util::StreamExt;
@@ -15,21 +16,25 @@ use serde_json::Value;
 use streams::Output;
 
 use crate::health::Parts;
+use crate::health::trouble::Trouble;
+use crate::operations::bundle::Bundle;
 use crate::operations::lease::LeaseReport;
 use crate::operations::status::StatusReport;
 use crate::plans::why::{WhyReport, report_on};
 use crate::process::exit::{Failure, Outcome};
 use crate::process::stop_signal::end_of;
 use crate::reports::table::PlannedTable;
+use crate::server::http::LOOK_EVERY;
 use crate::server::http::api::{Api, unix_ms};
-use crate::server::http::call::Call;
+use crate::server::http::call::{Call, blocking};
 use crate::server::http::events::{Place, written};
 use crate::server::http::headers::{LAST_EVENT_ID, parsed};
 use crate::server::http::history::{History, Sample};
 use crate::server::http::log::LogReport;
 use crate::server::http::parameters::{Nothing, Switch, is_on};
-use crate::server::http::reply::{EVENTS, Json, Problem, of_kind};
+use crate::server::http::reply::{EVENTS, Json, Problem, streamed};
 use crate::server::jobs::{JobReport, shown_without_secrets};
+use crate::server::rights::{Rights, Scope};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Sealing {
@@ -130,11 +135,43 @@ pub(super) fn description(call: &Call, _: Nothing) -> Result<Json<Value>, Proble
 }
 
 pub(super) fn status(call: &Call, _: Nothing) -> Result<Json<StatusReport>, Problem> {
-    Ok(Json(StatusReport::of(&call.now.worker.hold, &call.api.daemon.health)))
+    let (status, rights) =
+        (StatusReport::of(&call.now.worker.hold, &call.api.daemon.health), &call.sender.rights);
+    Ok(Json(if rights.has(Scope::Monitor) { status } else { status_for(status, rights) }))
+}
+
+pub(super) fn bundle(call: &Call, _: Nothing) -> Result<Json<Bundle>, Problem> {
+    Ok(Json(Bundle::of(&call.now.worker.hold, &call.api.daemon.health)))
+}
+
+/// Leaves out what a reader of some streams must not know. Of a condition of the whole daemon it only gets the code.
+fn status_for(mut status: StatusReport, rights: &Rights) -> StatusReport {
+    status
+        .troubles
+        .retain(|trouble| trouble.stream.as_ref().is_none_or(|stream| rights.has_for(Scope::Read, stream)));
+    status.troubles.iter_mut().filter(|trouble| trouble.stream.is_none()).for_each(Trouble::hide_details);
+    let (datasets, missing, sources) = Default::default();
+    StatusReport {
+        is_well: status.troubles.is_empty(),
+        datasets,
+        missing,
+        missing_chunks: 0,
+        sources,
+        ..status
+    }
+}
+
+fn overview_for(api: &Api, rights: &Rights) -> Overview {
+    let all = overview(api);
+    if rights.has(Scope::Read) {
+        return all;
+    }
+    let (tables, buckets, leases, log, jobs) = Default::default();
+    Overview { status: status_for(all.status, rights), tables, buckets, leases, log, jobs, ..all }
 }
 
 pub(super) fn whole(call: &Call, _: Nothing) -> Result<Json<Overview>, Problem> {
-    Ok(Json(overview(&call.api)))
+    Ok(Json(overview_for(&call.api, &call.sender.rights)))
 }
 
 pub(super) fn history(call: &Call, _: Nothing) -> Result<Json<History>, Problem> {
@@ -161,6 +198,19 @@ pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>
     let (api, with_overview) = (&call.api, is_on(following.overview.as_ref()));
     let after = parsed(&call.headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
     let place = api.event_streams.take()?;
+    if !call.sender.rights.has(Scope::Read) {
+        // The events are about the hold, so a reader of some streams gets only its part of the state.
+        call.expect(Scope::Read).or_else(|refusal| with_overview.then_some(()).ok_or(refusal))?;
+        let first = (Arc::clone(api), Arc::clone(&call.sender.rights), place, Duration::ZERO);
+        let overviews = unfold(first, |(api, rights, place, pause)| async move {
+            tokio::time::sleep(pause).await;
+            let own = (Arc::clone(&api), Arc::clone(&rights));
+            let text =
+                blocking(move || Ok(written("", "overview", &overview_for(&own.0, &own.1)))).await.ok()?;
+            Some((Ok::<_, Infallible>(text), (api, rights, place, LOOK_EVERY)))
+        });
+        return Ok(streamed(EVENTS, Body::from_stream(overviews.take_until(end_of(api.daemon.running())))));
+    }
     let state = |id: &str| {
         if with_overview {
             written(id, "overview", &overview(api))
@@ -180,7 +230,7 @@ pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>
         Some((text, Some(overviews)))
     });
     let events = select(events, overviews).take_until(end_of(api.daemon.running()));
-    Ok(of_kind(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
+    Ok(streamed(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
 }
 
 pub(super) fn overview(api: &Api) -> Overview {

@@ -1,11 +1,14 @@
 //! Checks which clients may send requests: those with the token, or, if there is none, programs on this
 //! machine. Pure.
 
+use std::sync::Arc;
+
 use http_server::{header, is_this_machine};
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 
 use crate::server::http::reply::Problem;
-use crate::server::token::{Scopes, Tokens};
+use crate::server::rights::Rights;
+use crate::server::token::Tokens;
 
 /// Checks that a request comes from a permitted client, and not from a foreign web page. Such a page can let
 /// its own host name point to this machine, or have its reader's browser send requests. Probes need no token.
@@ -14,7 +17,7 @@ pub(super) fn expect_permitted(
     headers: &HeaderMap,
     tokens: Option<&Tokens>,
     is_probe: bool,
-) -> Result<Scopes, Problem> {
+) -> Result<Arc<Rights>, Problem> {
     // A proxy may have judged the request by the other one of two values.
     if let Some(name) =
         [HOST, ORIGIN, AUTHORIZATION].iter().find(|name| headers.get_all(*name).iter().count() > 1)
@@ -23,18 +26,27 @@ pub(super) fn expect_permitted(
     }
     let host = header(headers, HOST).unwrap_or_default();
     let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
-    if headers.contains_key(ORIGIN) && origin.is_none_or(|(_, origin)| origin != host) {
+    // A browser says where a request comes from, also without `Origin`, and whatever a proxy does to `Host`.
+    let is_foreign = match header(headers, "sec-fetch-site") {
+        Some("same-origin") => false,
+        Some("none") | None => {
+            headers.contains_key(ORIGIN) && origin.is_none_or(|(_, origin)| origin != host)
+        }
+        // A link may lead to the page, whose files have no data.
+        Some(_) => !(is_probe && header(headers, "sec-fetch-mode") == Some("navigate")),
+    };
+    if is_foreign {
         return Err(Problem::new("other_origin", "pages of other addresses may not ask here"));
     }
-    match tokens.map(|tokens| tokens.scopes(headers)) {
-        Some(Some(scopes)) => Ok(scopes),
-        Some(None) if is_probe => Ok(Scopes::default()),
+    match tokens.map(|tokens| tokens.rights(headers)) {
+        Some(Some(rights)) => Ok(rights),
+        Some(None) if is_probe => Ok(Arc::default()),
         Some(None) => Err(Problem::new("no_token", "send the token, as `Authorization: Bearer TOKEN`")),
         None if !is_this_machine(host) => {
             let detail = "only requests to localhost, 127.0.0.1 and [::1] are answered";
             Err(Problem::new("other_host", detail))
         }
-        None => Ok(Scopes::ALL),
+        None => Ok(Rights::all()),
     }
 }
 
@@ -61,6 +73,27 @@ mod tests {
         for origin in ["http://evil.example", "null", "http://localhost:80"] {
             assert_eq!(code(&[here(), (ORIGIN, origin)], None, false), "other_origin", "{origin}");
         }
+    }
+
+    #[test]
+    fn a_browser_is_believed_where_its_request_comes_from() {
+        let asked = |site, mode, is_page| {
+            let names = ["sec-fetch-site", "sec-fetch-mode"].map(HeaderName::from_static);
+            code(
+                &[(HOST, "localhost:9700"), (names[0].clone(), site), (names[1].clone(), mode)],
+                None,
+                is_page,
+            )
+        };
+        for site in ["cross-site", "same-site"] {
+            let codes = [
+                asked(site, "no-cors", false),
+                asked(site, "navigate", false),
+                asked(site, "navigate", true),
+            ];
+            assert_eq!(codes, ["other_origin", "other_origin", "permitted"], "{site}");
+        }
+        assert_eq!([asked("none", "navigate", false), asked("same-origin", "cors", false)], ["permitted"; 2]);
     }
 
     #[test]

@@ -33,10 +33,20 @@ impl Collector for Process {
             let help = "When the program was started, in seconds since 1970";
             writer.write(&[("start_time", help, SECONDS, &ConstGauge::new(booted + began / TICKS))])?;
         }
-        let resident =
-            status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
-        if let Some(kib) = resident.and_then(|kib| kib.trim().parse::<u64>().ok()) {
-            writer.write(&[("resident_memory", "Memory in use", BYTES, &gauge(kib << 10))])?;
+        let bytes = |field: &str| {
+            let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"))?;
+            Some(gauge(kib.trim().parse::<u64>().ok()? << 10))
+        };
+        if let Some((resident, own)) = bytes("VmRSS:").zip(bytes("RssAnon:")) {
+            writer.write(&[
+                ("resident_memory", "Memory in use", BYTES, &resident),
+                (
+                    "resident_memory_anon",
+                    "The part of it that is no page cache; `--memory` bounds it",
+                    BYTES,
+                    &own,
+                ),
+            ])?;
         }
         if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
             // Listing the directory opens it too.

@@ -9,9 +9,11 @@ use hyper::{Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::health::trouble::Trouble;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::{Switch, is_on};
 use crate::server::http::reply::{Problem, text};
+use crate::server::rights::Scope;
 
 /// The conditions under which the daemon fails all its clients, or all producers. One table that fails is not
 /// among them, because the others can still be read.
@@ -32,6 +34,10 @@ pub(super) fn ready(call: &Call, probing: Probing) -> Result<Response<Body>, Pro
     let hold = &worker.hold;
     let mut checks = checks(hold.wait_looked(Duration::ZERO), &hold.data_dirs(), &worker.away);
     let mut troubles = call.api.daemon.health.troubles(hold);
+    // Anybody may ask, and the details may name streams.
+    if !call.sender.rights.has(Scope::Monitor) {
+        troubles.iter_mut().for_each(Trouble::hide_details);
+    }
     let grave = troubles.iter().filter(|trouble| NOT_READY.contains(&&*trouble.code));
     checks.extend(grave.map(|trouble| (trouble.code.to_string(), Some(trouble.what.clone()))));
     let is_ready = checks.iter().all(|(_, problem)| problem.is_none());

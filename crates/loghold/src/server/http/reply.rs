@@ -79,13 +79,20 @@ pub(super) fn text(kind: &'static str, text: impl Into<Bytes>) -> Response<Body>
     of_kind(kind, Body::from(text.into()))
 }
 
-pub(super) fn of_kind(kind: &'static str, body: Body) -> Response<Body> {
+/// Returns an answer that comes piece by piece, and that nginx must not hold back.
+pub(super) fn streamed(kind: &'static str, body: Body) -> Response<Body> {
+    let mut answer = of_kind(kind, body);
+    answer.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    answer
+}
+
+fn of_kind(kind: &'static str, body: Body) -> Response<Body> {
     let mut answer = Response::new(body);
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     answer
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(super) struct Problem {
     title: &'static str,
     pub(super) status: u16,
@@ -149,7 +156,15 @@ impl Problem {
         if answer.status() == StatusCode::SERVICE_UNAVAILABLE {
             answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
+        // The router counts refused appends by it.
+        answer.extensions_mut().insert(self.clone());
         answer
+    }
+}
+
+impl From<budget::Busy> for Problem {
+    fn from(busy: budget::Busy) -> Problem {
+        Problem::new("busy", busy.to_string())
     }
 }
 

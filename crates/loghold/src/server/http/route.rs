@@ -16,13 +16,15 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use crate::server::held::{SHORT_BYTES_MAX, within};
 use crate::server::http::api::Api;
 use crate::server::http::body::expect_empty;
-use crate::server::http::call::{Call, Client, blocking};
+use crate::server::http::call::{Call, Client, allows, blocking};
 use crate::server::http::given::{Given, not_utf8};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, expect_none, expect_unconditional};
 use crate::server::http::reply::{Problem, Reply};
-use crate::server::token::{Scope, Scopes};
+use crate::server::refusals::Sender;
+use crate::server::rights::{Rights, Scope};
 
 /// The parameter that all paths of a stream have. It is given to their functions in the [`Call`].
 const STREAM: &str = "stream";
@@ -52,6 +54,8 @@ pub(super) struct Route {
     pub(super) texts: &'static [&'static str],
     /// Whether each call leaves a line in the daemon's output.
     is_destructive: bool,
+    /// Whether a caller who may only read some streams gets an answer about these.
+    is_for_some: bool,
     run: Run,
 }
 
@@ -64,8 +68,8 @@ pub(super) struct Path(
 );
 
 /// Who has sent a request.
-#[derive(Clone, Copy)]
-pub(super) struct Caller(pub(super) Client, pub(super) Scopes);
+#[derive(Clone)]
+pub(super) struct Caller(pub(super) Client, pub(super) Sender);
 
 impl Path {
     /// Answers with a function that waits for nothing but futures.
@@ -125,6 +129,7 @@ impl Path {
             schema: R::schema,
             texts,
             is_destructive,
+            is_for_some: false,
             run,
         }
     }
@@ -139,6 +144,10 @@ impl fmt::Debug for Route {
 impl Route {
     pub(super) fn taking(self, body: &'static str) -> Route {
         Route { body: Some(body), ..self }
+    }
+
+    pub(super) fn for_some(self) -> Route {
+        Route { is_for_some: true, ..self }
     }
 
     pub(super) fn giving(self, texts: &'static [&'static str]) -> Route {
@@ -159,12 +168,12 @@ impl Route {
         let (route, said) = (Arc::clone(self), format!("{} {}", head.method, head.uri));
         // In a task of its own, so that the line is written even if the client goes away.
         let answer = tokio::spawn(async move {
-            let notes = api.daemon.notes();
+            let (notes, sender) = (api.daemon.notes(), caller.1.clone());
             let answer = route.try_answer(api, caller, head, body).unwrap_or_else(refusal).await;
             let outcome = answer
                 .as_ref()
                 .map_or_else(|problem| format!("refused ({})", problem.code), |_| "done".to_owned());
-            notes.tell(&format!("{said}: {outcome}"));
+            notes.tell(&format!("{said}: {outcome}, asked by {sender}"));
             answer
         });
         Box::pin(answer.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))
@@ -173,7 +182,7 @@ impl Route {
     fn try_answer(
         self: &Arc<Route>,
         api: Arc<Api>,
-        Caller(client, scopes): Caller,
+        Caller(client, sender): Caller,
         mut head: Parts,
         mut body: Body,
     ) -> Result<BoxFuture<'static, Answer>, Problem> {
@@ -199,26 +208,43 @@ impl Route {
             headers: head.headers,
             body: Body::empty(),
             client,
-            scopes,
+            sender,
         };
-        self.scope.map_or(Ok(()), |scope| call.expect(scope))?;
+        let is_partial = |scope| {
+            self.is_for_some && !call.sender.rights.has(scope) && call.sender.rights.has_for_some(Scope::Read)
+        };
+        let partial = self.scope.is_some_and(is_partial).then(|| Arc::clone(&call.sender.rights));
+        self.scope.filter(|_| partial.is_none()).map_or(Ok(()), |scope| call.expect(scope))?;
         self.expect_usable(&call.headers)?;
         if self.body.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
         let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| self.method == Method::GET);
-        let is_allowed =
-            tokens.zip(self.scope).and_then(|(tokens, scope)| tokens.watch(&call.headers, scope));
-        if body.is_end_stream() && is_allowed.is_none() {
+        let is_allowed = tokens.zip(self.scope).and_then(|(tokens, scope)| {
+            let stream = call.stream.clone();
+            // An answer about some streams ends when they are others.
+            let still = move |now: &Rights| {
+                partial.as_deref().map_or_else(|| allows(now, scope, stream.as_deref()), |then| then == now)
+            };
+            tokens.watch(&call.headers, still)
+        });
+        // Only reports can be long, and a probe or a scraper has to get its answer whatever others do.
+        let is_report = self.method == Method::GET && self.scope == Some(Scope::Read);
+        if body.is_end_stream() && is_allowed.is_none() && !is_report {
             return Ok((self.run)(call, given));
         }
-        let route = Arc::clone(self);
+        let (route, memory) = (Arc::clone(self), call.api.daemon.budget.answers.clone());
         Ok(Box::pin(async move {
             expect_empty(body).await?;
             let answer = (route.run)(call, given).await?;
-            Ok(match is_allowed.filter(|_| answer.body().size_hint().exact().is_none()) {
-                Some(is_allowed) => answer.map(|body| while_allowed(body, is_allowed)),
-                None => answer,
+            Ok(match (answer.body().size_hint().exact(), is_allowed) {
+                (None, Some(is_allowed)) => answer.map(|body| while_allowed(body, is_allowed)),
+                (Some(len), _) if is_report && len > SHORT_BYTES_MAX as u64 => {
+                    let (head, body) = answer.into_parts();
+                    let bytes = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+                    Response::from_parts(head, within(&memory, bytes)?.into())
+                }
+                _ => answer,
             })
         }))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -10,6 +11,7 @@ use axum::extract::Request;
 use axum::routing::{MethodFilter, MethodRouter};
 use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture, ready};
+use http_server::header;
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, Response};
@@ -23,7 +25,8 @@ use crate::server::http::page;
 use crate::server::http::permission::expect_permitted;
 use crate::server::http::reply::Problem;
 use crate::server::http::route::{Answer, Caller, Route, refusal};
-use crate::server::token::Scopes;
+use crate::server::refusals::Sender;
+use crate::server::rights::Rights;
 
 #[derive(Debug)]
 pub(super) struct Router {
@@ -46,15 +49,37 @@ impl Router {
     pub(super) fn answer(
         &self,
         request: Request<Incoming>,
-        client: Client,
+        (client, address): (Client, Option<IpAddr>),
     ) -> impl Future<Output = Response<Body>> + use<> {
-        let answer = match admit(&self.api, &request, client) {
-            Ok(Ok(caller)) => self.route(request.map(Body::new), caller),
-            Ok(Err(file)) => Box::pin(ready(Ok(file))),
+        let (headers, file) = (request.headers(), page::file(request.uri().path()));
+        let is_open = file.is_some() || matches!(request.uri().path(), "/livez" | "/readyz");
+        let rights = match client {
+            Client::OwnUser => Ok(Rights::all()),
+            Client::Anybody => expect_permitted(headers, self.api.daemon.credentials.token.as_ref(), is_open),
+        };
+        // A proxy adds the address of its own client at the end.
+        let forwarded_for =
+            header(headers, "x-forwarded-for").and_then(|all| all.rsplit(',').next()?.trim().parse().ok());
+        let sender = Sender { rights: rights.clone().unwrap_or_default(), address, forwarded_for };
+        let is_append = request.method() == Method::POST && request.uri().path().ends_with("/records");
+        let append = is_append.then(|| (Arc::clone(&self.api), request.uri().clone(), sender.clone()));
+        let answer = match rights.and_then(|_| admit(&self.api, &request, file)) {
+            Ok(None) => self.route(request.map(Body::new), Caller(client, sender)),
+            Ok(Some(file)) => Box::pin(ready(Ok(file))),
             Err(problem) => refusal(problem),
         };
         answer.map(|answer| {
             let mut answer = response(answer);
+            if let Some(((api, uri, sender), problem)) = append.zip(answer.extensions().get::<Problem>()) {
+                let stream =
+                    uri.path().strip_prefix("/v1/streams/").and_then(|rest| rest.strip_suffix("/records"));
+                let said = api.daemon.note_refused(
+                    stream.unwrap_or_default(),
+                    &sender,
+                    (problem.code, &problem.detail),
+                );
+                said.inspect(|said| api.daemon.notes().say(said));
+            }
             answer.headers_mut().insert(CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
             answer
                 .headers_mut()
@@ -92,10 +117,10 @@ impl Service<Request> for Endpoint {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request) -> Self::Future {
+    fn call(&mut self, mut request: Request) -> Self::Future {
         let (route, api) = &*self.0;
-        let caller = request.extensions().get().copied();
-        let caller = caller.unwrap_or(Caller(Client::Anybody, Scopes::default()));
+        let caller =
+            request.extensions_mut().remove().unwrap_or_else(|| Caller(Client::Anybody, Sender::default()));
         route.answer(Arc::clone(api), caller, request).map(|answer| Ok(response(answer)))
     }
 }
@@ -132,18 +157,13 @@ fn no_method(methods: &str, path: &str, method: &Method) -> Problem {
     Problem::no_method(methods, format!("{path} takes {methods}, and not {method}"))
 }
 
-/// Finds out who sends a request. For a file of the page it returns the file, which needs no route.
+/// Checks that a request is meant for this log. Returns the file of the page if it asks for one, which needs no route.
 fn admit(
     api: &Api,
     request: &Request<Incoming>,
-    client: Client,
-) -> Result<Result<Caller, Response<Body>>, Problem> {
-    let (path, headers, file) = (request.uri().path(), request.headers(), page::file(request.uri().path()));
-    let is_open = file.is_some() || matches!(path, "/livez" | "/readyz");
-    let scopes = match client {
-        Client::OwnUser => Scopes::ALL,
-        Client::Anybody => expect_permitted(headers, api.daemon.credentials.token.as_ref(), is_open)?,
-    };
+    file: Option<Response<Body>>,
+) -> Result<Option<Response<Body>>, Problem> {
+    let (path, headers) = (request.uri().path(), request.headers());
     if let Some(meant) = single(headers, LOG)? {
         let now = api.daemon.now();
         let dir = now.chosen.arguments.log.as_ref().ok_or_else(Problem::no_log)?;
@@ -155,7 +175,6 @@ fn admit(
         Some(_) if !matches!(*request.method(), Method::GET | Method::HEAD) => {
             Err(no_method("GET", path, request.method()))
         }
-        Some(file) => Ok(Err(file)),
-        None => Ok(Ok(Caller(client, scopes))),
+        file => Ok(file),
     }
 }

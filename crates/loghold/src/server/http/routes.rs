@@ -5,7 +5,7 @@ use hyper::Method;
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
 use crate::server::http::route::{Path, Route};
 use crate::server::http::{hold, log, metrics, overview, ready, settings, streams, upkeep};
-use crate::server::token::Scope::{Administer, Append, Read};
+use crate::server::rights::Scope::{Administer, Append, Monitor, Read};
 
 const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
 
@@ -38,17 +38,21 @@ fn of_daemon() -> Vec<Route> {
         Path(Method::GET, "/livez", None, "Check that the program answers").at_once(ready::live),
         Path(Method::GET, "/readyz", None, "Check that queries can be sent here, and show why if not")
             .in_thread(ready::ready),
-        get("/metrics", "Metrics for Prometheus")
+        Path(Method::GET, "/metrics", Some(Monitor), "Metrics for Prometheus")
             .in_thread(metrics::metrics)
             .giving(&[OPEN_METRICS, PLAIN_METRICS]),
-        get("/openapi.json", "This description").in_thread(overview::description),
-        get("/v1/status", "The state of the chunks, disks and sources").in_thread(overview::status),
-        get("/v1/overview", "The data of the status page").in_thread(overview::whole),
+        get("/openapi.json", "This description").in_thread(overview::description).for_some(),
+        Path(Method::GET, "/v1/status", Some(Monitor), "The state of the chunks, disks and sources")
+            .in_thread(overview::status)
+            .for_some(),
+        get("/v1/overview", "The data of the status page").in_thread(overview::whole).for_some(),
+        get("/v1/bundle", "One document for a bug report, without secrets").in_thread(overview::bundle),
         get("/v1/history", "Transferred bytes and free space in the last hour").in_thread(overview::history),
         get("/v1/sealing", "The progress of each sealer, and what it waits for").in_thread(overview::sealing),
         get("/v1/events", "Changes as they happen, as server-sent events")
             .in_thread(overview::events)
-            .giving(&[EVENTS]),
+            .giving(&[EVENTS])
+            .for_some(),
     ]
 }
 
@@ -104,7 +108,9 @@ fn of_streams() -> Vec<Route> {
     let administer = |method, path, what| Path(method, path, Some(Administer), what);
     let consumer = "/v1/streams/{stream}/consumers/{name}";
     vec![
-        get("/v1/streams", "The streams, with their rows, rates, lags and sizes").in_thread(streams::list),
+        get("/v1/streams", "The streams, with their rows, rates, lags and sizes")
+            .in_thread(streams::list)
+            .for_some(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers").at_once(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
             .at_once(streams::remove),
@@ -122,6 +128,12 @@ fn of_streams() -> Vec<Route> {
             "Stop the pins that are not finished, and remove their files",
         )
         .at_once(streams::cancel_pins),
+        administer(
+            Method::DELETE,
+            "/v1/streams/{stream}/pause",
+            "Let a table work again that was paused after two deaths of the daemon",
+        )
+        .at_once(streams::resume),
         administer(Method::POST, "/v1/streams/{stream}/erasures", ERASE).at_once(upkeep::erase).taking(JSON),
         get("/v1/streams/{stream}/erasures", "Where values of erased records are still waiting")
             .at_once(upkeep::erasures),

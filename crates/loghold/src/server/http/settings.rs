@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use streams::{Consent, Set, Setting, To};
 
 use crate::reports::settings::{SetReport, SettingReport};
+use crate::server::http::body;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::{Switch, is_on};
 use crate::server::http::reply::{Json, Problem};
@@ -29,7 +30,7 @@ pub(super) struct Wanted {
 
 pub(super) async fn set(call: Call, wanted: Wanted) -> Result<Json<SetReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
-    let (body, _share) = api.bodies.read(&headers, body, BODY_BYTES_MAX).await?;
+    let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
     let consent = match (is_on(wanted.dry_run.as_ref()), is_on(wanted.yes.as_ref())) {
         (true, _) => Consent::DryRun,
         (false, true) => Consent::Given,

@@ -3,12 +3,13 @@
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{CancelPins, Erasing, Remove, Stream, Streams, To};
+use streams::{CancelPins, Erasing, Remove, Resume, Stream, To};
 
 use crate::process::secrets::without_secrets;
 use crate::reports::protocol::Appended;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
+use crate::server::http::api::Api;
 use crate::server::http::call::{Call, blocking};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
 use crate::server::http::intake;
@@ -16,6 +17,7 @@ use crate::server::http::log::{Appending, LogReport, bytes_max};
 use crate::server::http::parameters::{Count, Nothing, Switch, is_on};
 use crate::server::http::reply::{Created, Json, Problem};
 use crate::server::http::upkeep::ErasingReport;
+use crate::server::rights::Scope;
 
 /// How many rows are sent unless the request says otherwise, and at most.
 const ROWS: u64 = 10;
@@ -53,7 +55,7 @@ pub(super) struct StreamReport {
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
-    /// Sentences about records and keys that have no column.
+    /// Sentences about records and keys that have no column, and about refused appends.
     notes: Vec<String>,
     /// The bounds beyond which its rows expire.
     expire: Vec<String>,
@@ -89,6 +91,11 @@ pub(super) struct ColumnReport {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Removed {
     removed: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Resumed {
+    was_paused: bool,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -147,6 +154,7 @@ impl From<ShapedColumn> for ColumnReport {
 
 pub(super) fn list(call: &Call, showing: Showing) -> Result<Json<StreamsReport>, Problem> {
     let mut report = call.api.daemon.report_on_streams().ok_or_else(Problem::no_streams)?;
+    report.streams.retain(|row| call.sender.rights.has_for(Scope::Read, &row.name));
     report.streams.iter_mut().for_each(|row| showing.apply(row));
     Ok(Json(report))
 }
@@ -155,7 +163,7 @@ pub(super) async fn show(
     Call { api, stream, .. }: Call,
     showing: Showing,
 ) -> Result<Json<StreamReport>, Problem> {
-    report(api.streams(), &stream.unwrap_or_default(), showing).await
+    report(&api, &stream.unwrap_or_default(), showing).await
 }
 
 pub(super) async fn rows(
@@ -173,12 +181,14 @@ pub(super) async fn rows(
     Ok(Json(RowsReport { columns, rows }))
 }
 
-async fn report(all: &Streams, name: &str, showing: Showing) -> Result<Json<StreamReport>, Problem> {
+async fn report(api: &Api, name: &str, showing: Showing) -> Result<Json<StreamReport>, Problem> {
+    let all = api.streams();
     let (stream, namespace) = (all.get(name)?, all.site().ok_or_else(Problem::no_streams)?.namespace.clone());
     let table = stream.snapshot().await;
     let erasing = Some(stream.erasing().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
     let Json(mut report) = blocking(move || describe(&stream, &namespace, &table, erasing)).await?;
     showing.apply(&mut report.row);
+    report.notes.extend(api.daemon.refusals.notes(name));
     Ok(Json(report))
 }
 
@@ -223,12 +233,16 @@ pub(super) async fn pin(
 ) -> Result<Json<StreamReport>, Problem> {
     let (all, name) = (call.api.streams(), name_in(&call));
     all.change(To::Name(name), Pin::new(&column, &kind).map_err(Problem::invalid)?).await?;
-    report(all, name, Showing { last_hour: None }).await
+    report(&call.api, name, Showing { last_hour: None }).await
 }
 
 pub(super) async fn cancel_pins(call: Call, _: Nothing) -> Result<Json<Cancelled>, Problem> {
     let pins = call.api.streams().change(To::Name(name_in(&call)), CancelPins).await?;
     Ok(Json(Cancelled { cancelled: pins.iter().map(Pin::path).collect() }))
+}
+
+pub(super) async fn resume(call: Call, _: Nothing) -> Result<Json<Resumed>, Problem> {
+    Ok(Json(Resumed { was_paused: call.api.streams().change(To::Name(name_in(&call)), Resume).await? }))
 }
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {

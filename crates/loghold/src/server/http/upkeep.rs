@@ -6,6 +6,7 @@ use serde::Serialize;
 use streams::{AcceptLoss, ERASED_MAX, Erase, Erasing, To};
 
 use crate::reports::loss::LossReport;
+use crate::server::http::body;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::Nothing;
 use crate::server::http::reply::{Json, Problem};
@@ -46,7 +47,7 @@ impl From<Erasing> for ErasingReport {
 
 pub(super) async fn erase(call: Call, _: Nothing) -> Result<Json<ErasingReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
-    let (body, _share) = api.bodies.read(&headers, body, BODY_BYTES_MAX).await?;
+    let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
     let unread = |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
     let records: Vec<u64> = serde_json::from_slice(&body).map_err(unread)?;
     if records.len() > ERASED_MAX {

@@ -13,8 +13,9 @@ use streams::{Change, Error, Stream, Streams, To};
 use tokio::sync::Semaphore;
 
 use crate::server::daemon::Daemon;
-use crate::server::kafka::membership::Group;
-use crate::server::token::{Scope, Scopes};
+use crate::server::kafka::groups::Meeting;
+use crate::server::refusals::Sender;
+use crate::server::rights::Scope;
 
 /// Clients repeat what was refused many times a second. So a message is printed only once within this time, and only so
 /// many different ones are.
@@ -32,7 +33,7 @@ pub(super) struct Broker {
     pub(super) daemon: Arc<Daemon>,
     pub(super) streams: Streams,
     /// The groups that have members. They are not stored, so after a restart all members join again.
-    pub(super) groups: Mutex<HashMap<String, Group>>,
+    pub(super) groups: Mutex<HashMap<String, Meeting>>,
     said: Mutex<HashMap<String, Duration>>,
     threads: Semaphore,
 }
@@ -45,7 +46,7 @@ pub(super) struct Caller {
     pub(super) peer: IpAddr,
     /// The address at which it is to find this broker.
     pub(super) node: Node,
-    pub(super) scopes: Scopes,
+    pub(super) sender: Sender,
 }
 
 impl Broker {
@@ -70,20 +71,39 @@ impl Broker {
 impl Caller {
     /// Names a refusal in the daemon's output, because most clients show only its code.
     pub(super) fn told(&self, refusal: Refusal) -> Refusal {
-        self.broker
-            .say(format!("the Kafka client {:?} at {} was refused: {refusal}", self.client, self.peer));
+        self.broker.say(format!("{self} was refused: {refusal}"));
         refusal
+    }
+
+    /// Counts a refusal of records.
+    pub(super) fn count_refused(&self, topic: &str, refusal: &Refusal) {
+        let _printed_when_told = self.broker.daemon.note_refused(
+            topic,
+            &self.sender,
+            (&format!("{:?}", refusal.code), &refusal.why),
+        );
     }
 
     /// Leaves a line in the daemon's output for something that the caller has removed, even with `--quiet`.
     pub(super) fn tell_removed(&self, what: &str) {
-        let line = format!("the Kafka client {:?} at {} has removed {what}", self.client, self.peer);
+        let line = format!("{self} has removed {what}");
         self.broker.daemon.notes().tell(&line);
     }
 
-    /// Fails with this code unless the caller's token has a scope.
+    /// Fails unless the caller's token has a scope for a topic.
+    pub(super) fn expect_for(&self, scope: Scope, topic: &str) -> Outcome<()> {
+        self.expect(scope, Code::TopicAuthorizationFailed)?;
+        let why = || format!("its token lacks the scope {} for the stream {topic}", scope.name());
+        self.sender
+            .rights
+            .has_for(scope, topic)
+            .then_some(())
+            .ok_or_else(|| self.told(Code::TopicAuthorizationFailed.because(why())))
+    }
+
+    /// Fails with this code unless the caller's token has a scope for some streams.
     pub(super) fn expect(&self, scope: Scope, code: Code) -> Outcome<()> {
-        if self.scopes.has(scope) {
+        if self.sender.rights.has_for_some(scope) {
             Ok(())
         } else {
             Err(self.told(code.because(format!("its token lacks the scope {}", scope.name()))))
@@ -119,6 +139,19 @@ impl Caller {
             Err(error) => std::panic::resume_unwind(error.try_into_panic().unwrap_or_else(|_| Box::new(()))),
         }
     }
+}
+
+impl std::fmt::Display for Caller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the Kafka client {:?} ", self.client)?;
+        self.sender.rights.name.iter().try_for_each(|name| write!(f, "of {name} "))?;
+        write!(f, "at {}", self.peer)
+    }
+}
+
+/// Clients try again after this refusal.
+pub(super) fn busy(busy: budget::Busy) -> Refusal {
+    Code::KafkaStorageError.because(busy.to_string())
 }
 
 /// Returns the error of a stream in Kafka's terms. Clients try again after a failure of the storage.

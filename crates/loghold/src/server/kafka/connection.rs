@@ -7,7 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use budget::Share;
+use bytes::{BufMut, Bytes};
+use http_server::{Impatient, Seat};
 use kafka_wire::{Code, Node, Outcome};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -15,11 +17,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::process::stop_signal::end_of;
-use crate::server::budget::Share;
-use crate::server::kafka::broker::{Broker, Caller};
-use crate::server::kafka::produce::BATCH_BYTES_MAX;
+use crate::server::kafka::broker::{Broker, Caller, busy};
+use crate::server::kafka::produce::{BATCH_BYTES_MAX, COPIES};
 use crate::server::kafka::session::{Reply, Session};
-use crate::server::token::Scopes;
+use crate::server::patience::{FIRST_BYTES, Upload, while_nobody_waits};
+use crate::server::refusals::Sender;
 
 /// A request may be somewhat longer than a batch, so that a batch that is just too long gets a proper refusal.
 const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (4 << 20);
@@ -31,7 +33,7 @@ const STRANGER_TIME_MAX: Duration = Duration::from_secs(10);
 /// A connection without a request for this long is closed. Clients close theirs a minute earlier.
 const IDLE_MAX: Duration = Duration::from_mins(10);
 
-/// How long the bytes of one request or one response may take.
+/// How long the bytes of one response may take.
 const TRANSFER_MAX: Duration = Duration::from_mins(1);
 
 /// How many responses of one connection may wait for the disk or for the client.
@@ -40,17 +42,14 @@ const REPLIES_MAX: usize = 64;
 /// TLS begins with these bytes.
 const TLS_HELLO: [u8; 2] = [0x16, 0x03];
 
-pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream) {
+pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, seat: Seat) {
     let Ok((own, peer)) = socket.local_addr().and_then(|own| Ok((own, socket.peer_addr()?))) else { return };
     let _slower = socket.set_nodelay(true);
     let node = Node { host: own.ip().to_canonical().to_string(), port: own.port() };
-    let mut caller = Caller {
-        broker,
-        client: String::new(),
-        peer: peer.ip().to_canonical(),
-        node,
-        scopes: Scopes::default(),
-    };
+    let budget = &broker.daemon.budget;
+    let socket = Impatient::new(socket, seat, while_nobody_waits([&budget.answers, &budget.bodies]));
+    let sender = Sender { address: Some(peer.ip().to_canonical()), ..Sender::default() };
+    let mut caller = Caller { broker, client: String::new(), peer: peer.ip().to_canonical(), node, sender };
     let Some(tls) = caller.broker.daemon.credentials.tls.as_ref().map(http_server::Tls::acceptor) else {
         return converse(Session::new(caller), socket).await;
     };
@@ -88,7 +87,7 @@ async fn converse(mut session: Session, socket: impl AsyncRead + AsyncWrite) {
         let mut is_open = true;
         // The replies are awaited even if the client is gone, because that finishes their appends.
         while let Some(reply) = waiting.recv().await {
-            let (bytes, is_last, _shares) = reply.await;
+            let (bytes, is_last, _share) = reply.await;
             let send = async { to.write_all(&bytes).await.and(to.flush().await) };
             let is_sent = is_open && matches!(timeout(TRANSFER_MAX, send).await, Ok(Ok(())));
             if is_open && (is_last || !is_sent) {
@@ -121,6 +120,10 @@ async fn read_all(
         if is_last {
             break;
         }
+        // A client that does not read must not pile up responses.
+        if session.has_long_reply {
+            drop(replies.reserve_many(REPLIES_MAX).await);
+        }
     }
     Ok(())
 }
@@ -144,9 +147,23 @@ async fn read_request(
         return Err(Code::MessageTooLarge
             .because(format!("a request has at most {bytes_max} bytes, or this is not Kafka's protocol")));
     }
-    let mut share = Share::default();
-    session.caller.broker.daemon.budget.grow(&mut share, len).await.map_err(super::broker::refusal)?;
-    let mut request = BytesMut::zeroed(len);
-    let is_read = matches!(timeout(TRANSFER_MAX, from.read_exact(&mut request)).await, Ok(Ok(_)));
-    Ok(is_read.then(|| (request.freeze(), share)))
+    let (room, mut share, mut upload) =
+        (&session.caller.broker.daemon.budget.bodies, Share::default(), Upload::default());
+    let mut request = Vec::with_capacity(len.min(FIRST_BYTES));
+    while request.len() < len {
+        let is_long = request.len() >= FIRST_BYTES;
+        if is_long && share.bytes() == 0 {
+            room.grow(&mut share, COPIES * len).await.map_err(busy)?;
+            request.reserve_exact(len - request.len());
+        }
+        let lacking = if is_long { len } else { len.min(FIRST_BYTES) } - request.len();
+        match upload
+            .next(Some(room).filter(|_| is_long), from.read_buf(&mut (&mut request).limit(lacking)))
+            .await
+        {
+            Some(Ok(read @ 1..)) => upload.note(read),
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some((request.into(), share)))
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use budget::{Room, Share};
 use chunk_store::is_given_up;
 use futures_util::future::select_all;
 use kafka_wire::{BatchWriter, Code, Fetched, Fetching, Outcome, Record, Topics};
@@ -11,12 +12,14 @@ use rtrans::{Reader, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
 use tokio::time::{Instant, sleep_until};
 
-use crate::server::budget::Share;
 use crate::server::kafka::broker::{Caller, each, refusal};
-use crate::server::token::Scope;
+use crate::server::rights::Scope;
 
 /// The most bytes of one response, unless its first record has more.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
+
+/// The log reads about so many bytes at a time, or one longer record.
+const RUN_BYTES: usize = 256 << 10;
 
 /// The longest wait for records.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -31,11 +34,33 @@ const AHEAD_MAX: Duration = Duration::from_hours(1);
 const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 
-/// Returns records as soon as there are enough, or when the wait is over. `shares` gets the memory that they take.
+/// The memory of a response while it is made.
+struct Memory {
+    room: Room,
+    share: Share,
+    /// The bytes of the partitions that are finished.
+    written: usize,
+    /// What it has asked for in vain. The response ends there.
+    lacks: Option<usize>,
+}
+
+impl Memory {
+    /// Takes what is needed to go on with a record of this length, when the present partition has so many bytes. The record is in
+    /// memory three times, and the whole response twice.
+    fn take(&mut self, in_partition: usize, record: usize) -> bool {
+        let bytes = 2 * (self.written + in_partition) + 3 * record.max(RUN_BYTES);
+        if self.lacks.is_none() && !self.room.try_grow(&mut self.share, bytes) {
+            self.lacks = Some(bytes);
+        }
+        self.lacks.is_none()
+    }
+}
+
+/// Returns records as soon as there are enough, or when the wait is over. `share` gets the memory that they take.
 pub(super) async fn fetch(
     caller: &Caller,
     fetching: Fetching,
-    shares: &mut Vec<Share>,
+    share: &mut Share,
 ) -> Topics<Outcome<Fetched>> {
     let wait = Duration::from_millis(fetching.wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
     let (until, fetching) = (Instant::now() + wait, Arc::new(fetching));
@@ -43,21 +68,26 @@ pub(super) async fn fetch(
     let mut changes: Vec<_> = streams.map(|stream| stream.changes()).collect();
     loop {
         changes.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
-        let (budget, mut share, own) =
-            (&caller.broker.daemon.budget, Share::default(), Arc::clone(&fetching));
-        let found = caller.in_thread(move |caller| read_all(caller, &own)).await;
+        let (room, own) = (&caller.broker.daemon.budget.answers, Arc::clone(&fetching));
+        let mut memory = Memory { room: room.clone(), share: std::mem::take(share), written: 0, lacks: None };
+        let (found, memory) =
+            caller.in_thread(move |caller| (read_all(caller, &own, &mut memory), memory)).await;
         let parts = || found.iter().flat_map(|(_, parts)| parts).map(|(_, part)| part);
         let bytes: usize = parts().flatten().map(|part| part.records.len()).sum();
         let is_enough = bytes >= usize::try_from(fetching.bytes_min).unwrap_or(0).min(RESPONSE_BYTES_MAX / 2);
-        if is_enough || Instant::now() >= until || parts().any(Result::is_err) {
-            // A client that reads slowly keeps the response in memory.
-            if let Err(error) = budget.grow(&mut share, bytes).await {
-                return each(&fetching.topics, |_, _, _| Err(refusal(error.clone())));
+        if let Some(lacking) = memory.lacks.filter(|_| bytes == 0) {
+            drop(memory);
+            // A consumer that gets no records asks again.
+            match room.grow(share, lacking).await {
+                Ok(()) => continue,
+                Err(_) => return found,
             }
-            shares.push(share);
+        }
+        if is_enough || memory.lacks.is_some() || Instant::now() >= until || parts().any(Result::is_err) {
+            *share = memory.share;
             return found;
         }
-        drop(found);
+        drop((found, memory));
         sleep_until(until.min(Instant::now() + if bytes > 0 { READ_AGAIN_AFTER } else { Duration::ZERO }))
             .await;
         let any_change = async {
@@ -75,21 +105,23 @@ pub(super) async fn fetch(
     }
 }
 
-fn read_all(caller: &Caller, fetching: &Fetching) -> Topics<Outcome<Fetched>> {
+fn read_all(caller: &Caller, fetching: &Fetching, memory: &mut Memory) -> Topics<Outcome<Fetched>> {
     let bytes = |count: i32| usize::try_from(count).unwrap_or(0);
     let (mut left, mut is_first) = (bytes(fetching.bytes_max).min(RESPONSE_BYTES_MAX), true);
     each(&fetching.topics, |topic, number, (offset, bytes_max)| {
-        let found = read(&log_of(caller, topic, number)?, *offset, (bytes(*bytes_max).min(left), is_first));
+        let found =
+            read(&log_of(caller, topic, number)?, *offset, (bytes(*bytes_max).min(left), is_first), memory);
         let found = found.map_err(|refused| {
             if refused.code == Code::OffsetOutOfRange { refused } else { caller.told(refused) }
         })?;
         (left, is_first) = (left.saturating_sub(found.records.len()), is_first && found.records.is_empty());
+        memory.written += found.records.len();
         Ok(found)
     })
 }
 
 fn log_of(caller: &Caller, topic: &str, number: i32) -> Outcome<Reader> {
-    caller.expect(Scope::Read, Code::TopicAuthorizationFailed)?;
+    caller.expect_for(Scope::Read, topic)?;
     let stream = caller.partition(topic, number)?;
     stream.expect_numbered().and_then(|()| stream.reader()).map_err(refusal)
 }
@@ -99,15 +131,27 @@ fn offset_of(id: TransId) -> i64 {
 }
 
 /// The first record of a whole response is sent however large it is, because its consumer could never get past it otherwise.
-fn read(log: &Reader, offset: i64, (bytes_max, is_first): (usize, bool)) -> Outcome<Fetched> {
+fn read(
+    log: &Reader,
+    offset: i64,
+    (bytes_max, is_first): (usize, bool),
+    memory: &mut Memory,
+) -> Outcome<Fetched> {
     let (first, next) = (log.first_id(), log.next_id());
     let from = u64::try_from(offset)
         .ok()
         .and_then(|offset| TransId::new(offset + 1))
         .filter(|from| (first..=next).contains(from));
     let from = from.ok_or_else(|| Code::OffsetOutOfRange.because("the log has no such offset"))?;
-    let mut writer = BatchWriter::default();
-    'batches: for batch in without_given_up(log, from..next) {
+    let (mut writer, mut position) = (BatchWriter::default(), from);
+    let mut batches = without_given_up(log, from..next);
+    'batches: while position < next {
+        let len = log.peek(position).map_or(0, |record| record.len);
+        let may_fit = (is_first && writer.is_empty()) || writer.len() + len <= bytes_max + RUN_BYTES;
+        let Some(batch) = (may_fit && memory.take(writer.len(), len)).then(|| batches.next()).flatten()
+        else {
+            break;
+        };
         let batch = match batch {
             Ok(batch) => batch,
             // The next request gets the error.
@@ -115,6 +159,7 @@ fn read(log: &Reader, offset: i64, (bytes_max, is_first): (usize, bool)) -> Outc
             Err(error) => return Err(refusal(error.into())),
         };
         for record in batch.records() {
+            position = record.id.next();
             let bytes_max = if is_first && writer.is_empty() { usize::MAX } else { bytes_max };
             if !writer.push(offset_of(record.id), &as_sent(record), bytes_max) {
                 break 'batches;

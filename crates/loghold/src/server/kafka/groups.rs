@@ -1,8 +1,10 @@
 //! Answers the requests about groups. Their members are in the broker's memory, and their offsets are consumers of the logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
+use budget::Share;
 use bytes::Bytes;
 use host::{Clock, locked};
 use kafka_wire::{Code, Described, Joined, Joining, Member, Outcome, Refusal, Response, Topics};
@@ -12,8 +14,8 @@ use tokio::time::timeout;
 
 use crate::server::kafka::broker::{Caller, each, random, refusal};
 use crate::server::kafka::fetch::EARLIEST;
-use crate::server::kafka::membership::{Group, rebalancing};
-use crate::server::token::Scope;
+use crate::server::kafka::membership::{Group, bytes_of, rebalancing};
+use crate::server::rights::{Rights, Scope};
 
 /// The most groups with members.
 const GROUPS_MAX: usize = 10_000;
@@ -28,6 +30,22 @@ const CONSUMER: &str = "consumer";
 
 /// Clients read this as the lack of an offset. They commit it, or [`EARLIEST`], to reset a group.
 const NO_OFFSET: i64 = -1;
+
+/// A group while it has members.
+#[derive(Debug)]
+pub(super) struct Meeting {
+    group: Group,
+    /// Those of its first member. Members see each other's topics and assign them, so another one has to read the same streams, or all.
+    rights: Arc<Rights>,
+    memory: Share,
+}
+
+impl Meeting {
+    fn is_open_to(&self, rights: &Rights) -> bool {
+        let patterns = |rights| Rights::patterns(rights, Scope::Read).collect::<BTreeSet<_>>();
+        rights.has(Scope::Read) || patterns(rights) == patterns(&self.rights)
+    }
+}
 
 fn expect_welcome(caller: &Caller, group: &str) -> Outcome<()> {
     caller.expect(Scope::Read, Code::GroupAuthorizationFailed)?;
@@ -44,24 +62,75 @@ fn with_group<T>(
     name: &str,
     work: impl FnOnce(&mut Group, Duration) -> Outcome<T>,
 ) -> Outcome<T> {
+    with_larger_group(caller, name, 0, work)
+}
+
+/// The same for work that may add so many bytes to the group.
+fn with_larger_group<T>(
+    caller: &Caller,
+    name: &str,
+    bytes: usize,
+    work: impl FnOnce(&mut Group, Duration) -> Outcome<T>,
+) -> Outcome<T> {
     expect_welcome(caller, name)?;
+    let (room, rights) = (&caller.broker.daemon.budget.clients, &caller.sender.rights);
     let (now, mut groups) = (Clock::system().monotonic(), locked(&caller.broker.groups));
-    let (name, mut group) = groups.remove_entry(name).unwrap_or_else(|| (name.to_owned(), Group::default()));
-    group.advance(now);
-    let done = work(&mut group, now);
-    if !group.is_empty() {
-        caller.broker.streams.keep_group(&name);
-        groups.insert(name, group);
+    let mut known = groups.remove(name);
+    if let Some(meeting) = &mut known {
+        meeting.group.advance(now);
+    }
+    let new = || Meeting { group: Group::default(), rights: Arc::clone(rights), memory: Share::default() };
+    let mut meeting = known.filter(|meeting| !meeting.group.is_empty()).unwrap_or_else(new);
+    let mut has_room = || bytes == 0 || room.try_grow(&mut meeting.memory, meeting.group.bytes() + bytes);
+    let has_room = has_room() || {
+        forget_silent(&mut groups, now);
+        has_room()
+    };
+    let done = if !meeting.is_open_to(rights) {
+        Err(caller.told(
+            Code::GroupAuthorizationFailed
+                .because(format!("the members of the group {name:?} may read other streams")),
+        ))
+    } else if has_room {
+        work(&mut meeting.group, now)
+    } else {
+        Err(caller.told(
+            Code::CoordinatorNotAvailable
+                .because("the members of groups take all memory that there is for them"),
+        ))
+    };
+    if !meeting.group.is_empty() {
+        meeting.memory.shrink(meeting.group.bytes());
+        caller.broker.streams.keep_group(name);
+        groups.insert(name.to_owned(), meeting);
     }
     done
 }
 
-/// Forgets the groups whose members have all gone silent, and returns the others with their kinds.
-fn with_members(caller: &Caller) -> BTreeMap<String, String> {
-    let (now, mut groups) = (Clock::system().monotonic(), locked(&caller.broker.groups));
-    groups.values_mut().for_each(|group| group.advance(now));
-    groups.retain(|_, group| !group.is_empty());
-    groups.iter().map(|(name, group)| (name.clone(), group.describe().kind)).collect()
+/// Forgets the groups whose members have all gone silent.
+fn forget_silent(groups: &mut HashMap<String, Meeting>, now: Duration) {
+    groups.retain(|_, meeting| {
+        meeting.group.advance(now);
+        !meeting.group.is_empty()
+    });
+}
+
+/// Returns the streams in which a group has an offset. It blocks the thread.
+fn topics_of(caller: &Caller, group: &str) -> Vec<String> {
+    let streams = &caller.broker.streams;
+    let names = streams.named().into_iter().map(|stream| stream.name().to_owned());
+    names.filter(|name| !matches!(streams.position_of_group(group, name), Ok(None))).collect()
+}
+
+/// Returns the groups with offsets that the caller may know of, in order. It blocks the thread.
+fn stored(caller: &Caller) -> Vec<String> {
+    let (streams, rights) = (&caller.broker.streams, &caller.sender.rights);
+    let own: Vec<_> =
+        streams.named().into_iter().filter(|stream| rights.has_for(Scope::Read, stream.name())).collect();
+    let has_own = |group: &str| {
+        own.iter().any(|stream| matches!(streams.position_of_group(group, stream.name()), Ok(Some(_))))
+    };
+    streams.groups().into_iter().filter(|group| rights.has(Scope::Read) || has_own(group)).collect()
 }
 
 /// Waits for the other members. If the same member asks again meanwhile, only that request gets the answer.
@@ -75,17 +144,21 @@ async fn wait<T>(caller: &Caller, group: &str, mut answer: Receiver<Outcome<T>>)
 }
 
 pub(super) async fn join(caller: &Caller, joining: Joining) -> Outcome<Joined> {
-    let (name, is_crowded) =
-        (joining.member.group.clone(), locked(&caller.broker.groups).len() >= GROUPS_MAX);
-    if is_crowded
-        && Some(with_members(caller)).is_some_and(|all| all.len() >= GROUPS_MAX && !all.contains_key(&name))
-    {
+    let name = joining.member.group.clone();
+    let is_crowded = |groups: &mut HashMap<String, Meeting>| {
+        if groups.len() >= GROUPS_MAX {
+            forget_silent(groups, Clock::system().monotonic());
+        }
+        groups.len() >= GROUPS_MAX && !groups.contains_key(&name)
+    };
+    if is_crowded(&mut locked(&caller.broker.groups)) {
         return Err(caller
             .told(Code::GroupMaxSizeReached.because(format!("{GROUPS_MAX} groups have members already"))));
     }
     let client: String = caller.client.chars().take(100).collect();
     let (id, from) = (format!("{client}-{:016x}", random()), (client, format!("/{}", caller.peer)));
-    let answer = with_group(caller, &name, |group, now| group.join(joining, id, from, now));
+    let answer =
+        with_larger_group(caller, &name, bytes_of(&joining), |group, now| group.join(joining, id, from, now));
     // A member that is not known joins anew by itself.
     let told =
         |refused: Refusal| if refused.code == Code::UnknownMemberId { refused } else { caller.told(refused) };
@@ -97,7 +170,9 @@ pub(super) async fn sync(
     member: &Member,
     assignments: Vec<(String, Bytes)>,
 ) -> Outcome<Bytes> {
-    let answer = with_group(caller, &member.group, |group, now| group.sync(member, assignments, now))?;
+    let bytes = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+    let answer =
+        with_larger_group(caller, &member.group, bytes, |group, now| group.sync(member, assignments, now))?;
     wait(caller, &member.group, answer).await
 }
 
@@ -136,7 +211,8 @@ pub(super) async fn commit(caller: &Caller, member: &Member, offsets: Topics<i64
         let mut outcomes = Vec::new();
         for (number, offset) in parts {
             let committed = async {
-                allowed.clone().and_then(|()| caller.partition(&topic, number))?;
+                allowed.clone().and_then(|()| caller.expect_for(Scope::Read, &topic))?;
+                caller.partition(&topic, number)?;
                 commit_one(caller, &member.group, &topic, offset).await
             };
             outcomes.push((number, committed.await));
@@ -160,11 +236,10 @@ async fn commit_one(caller: &Caller, group: &str, topic: &str, offset: i64) -> O
         (true, GroupPosition::Nowhere) => {
             caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
         }
-        (true, _) => caller
-            .broker
-            .daemon
-            .notes()
-            .say(&format!("the stream {topic} keeps its records for the new group {group:?}")),
+        (true, _) => caller.broker.daemon.notes().say(&format!(
+            "the stream {topic} keeps its records for the new group {group:?}, asked by {}",
+            caller.sender
+        )),
         (false, _) => {}
     }
     Ok(())
@@ -175,10 +250,14 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
     let (streams, mut all, wants_all) =
         (&caller.broker.streams, expect_welcome(caller, group), topics.is_none());
     let topics = topics.unwrap_or_else(|| {
-        streams.named().iter().map(|stream| (stream.name().to_owned(), vec![(0, ())])).collect()
+        let own = streams
+            .named()
+            .into_iter()
+            .filter(|stream| caller.sender.rights.has_for(Scope::Read, stream.name()));
+        own.map(|stream| (stream.name().to_owned(), vec![(0, ())])).collect()
     });
     let mut offsets = each(&topics, |topic, number, ()| {
-        all.clone()?;
+        all.clone().and_then(|()| caller.expect_for(Scope::Read, topic))?;
         match streams.position_of_group(group, topic) {
             Ok(position) => Ok(position.filter(|_| number == 0).map_or(NO_OFFSET, u64::cast_signed)),
             Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(NO_OFFSET),
@@ -199,14 +278,17 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
 pub(super) fn list(caller: &Caller) -> Outcome<Vec<(String, String)>> {
     caller.expect(Scope::Read, Code::GroupAuthorizationFailed)?;
     let mut all: BTreeMap<_, _> =
-        caller.broker.streams.groups().into_iter().map(|name| (name, CONSUMER.to_owned())).collect();
-    all.extend(with_members(caller));
+        stored(caller).into_iter().map(|name| (name, CONSUMER.to_owned())).collect();
+    let mut groups = locked(&caller.broker.groups);
+    forget_silent(&mut groups, Clock::system().monotonic());
+    let open = groups.iter().filter(|(_, meeting)| meeting.is_open_to(&caller.sender.rights));
+    all.extend(open.map(|(name, meeting)| (name.clone(), meeting.group.describe().kind)));
     Ok(all.into_iter().collect())
 }
 
 /// It blocks the thread.
 pub(super) fn describe(caller: &Caller, mut names: Vec<String>) -> Vec<(String, Outcome<Described>)> {
-    let stored = caller.broker.streams.groups();
+    let stored = stored(caller);
     let describe = |name: String| {
         let without_members = match stored.binary_search(&name) {
             Ok(_) => Described { state: "Empty", kind: CONSUMER.to_owned(), ..Described::default() },
@@ -234,6 +316,16 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Vec<(String, 
 
 async fn delete_one(caller: &Caller, name: &str) -> Outcome<()> {
     caller.expect(Scope::Administer, Code::GroupAuthorizationFailed)?;
+    if !caller.sender.rights.has(Scope::Administer) {
+        let group = name.to_owned();
+        let topics = caller.in_thread(move |caller| topics_of(caller, &group)).await;
+        if !topics.iter().all(|topic| caller.sender.rights.has_for(Scope::Administer, topic)) {
+            return Err(caller.told(
+                Code::GroupAuthorizationFailed
+                    .because("the group has offsets in streams that its token may not administer"),
+            ));
+        }
+    }
     if !with_group(caller, name, |group, _| Ok(group.is_empty()))? {
         return Err(Code::NonEmptyGroup.because("the group has members"));
     }

@@ -58,6 +58,14 @@ pub(super) fn rebalancing() -> Refusal {
     Code::RebalanceInProgress.because("the members of the group are joining again")
 }
 
+/// Estimates the memory of a member without its assignment.
+pub(super) fn bytes_of(Joining { member, kind, protocols, .. }: &Joining) -> usize {
+    let texts = [&member.group, &member.id, kind].into_iter().chain(&member.instance).map(String::len);
+    let wishes =
+        protocols.iter().map(|(name, wishes)| size_of::<(String, Bytes)>() + name.len() + wishes.len());
+    2 * size_of::<Seat>() + 2 * texts.sum::<usize>() + wishes.sum::<usize>()
+}
+
 fn time(milliseconds: i32) -> Duration {
     Duration::from_millis(milliseconds.try_into().unwrap_or(0))
 }
@@ -65,6 +73,11 @@ fn time(milliseconds: i32) -> Duration {
 impl Group {
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// Estimates the memory of its members.
+    pub(super) fn bytes(&self) -> usize {
+        self.members.iter().map(|seat| bytes_of(&seat.asked) + seat.assignment.len()).sum()
     }
 
     /// Lets a member join, and begins a new generation. A member without an id gets `new_id`.

@@ -13,8 +13,8 @@ mod topics;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http_server::{Places, Seat};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::process::stop_signal::end_of;
@@ -23,6 +23,9 @@ use crate::server::kafka::broker::Broker;
 
 /// The most connections at the same time, if the process may have enough files.
 const CONNECTIONS_MAX: usize = 4096;
+
+/// When all places are taken, a connection that has been silent for this long loses its own. Heartbeats come more often.
+const SILENCE_MIN: Duration = Duration::from_secs(5);
 
 /// The pause before the next connection is accepted, if the process had no room for one.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -33,24 +36,28 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Answers Kafka's clients until the daemon stops.
 pub(super) async fn serve(daemon: &Arc<Daemon>, listener: Option<TcpListener>) {
     let Some(listener) = listener.filter(|_| daemon.streams.site().is_some()) else { return };
-    let (broker, mut connections) = (Arc::new(Broker::new(daemon)), JoinSet::new());
-    let connections_max = host::spare_handles().saturating_mul(2).clamp(1, CONNECTIONS_MAX);
+    // These connections have smaller buffers than those of HTTP.
+    let (broker, mut places) =
+        (Arc::new(Broker::new(daemon)), Places::new(CONNECTIONS_MAX.min(2 * daemon.budget.connections)));
+    let connections_max = places.count_max();
     loop {
         let accepted = tokio::select! {
             () = end_of(daemon.running()) => break,
-            Some(_ended) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok(_) if connections.len() >= connections_max => {
+            Ok(_) if !places.make_room(SILENCE_MIN) => {
                 broker.say(format!(
                     "a Kafka client was turned away, because {connections_max} are connected already"
                 ));
             }
-            Ok((socket, _)) => drop(connections.spawn(connection::serve(Arc::clone(&broker), socket))),
+            Ok((socket, _)) => {
+                let seat = Seat::default();
+                places.spawn(seat.clone(), connection::serve(Arc::clone(&broker), socket, seat));
+            }
             Err(_) => sleep(PAUSE).await,
         }
     }
     drop(listener);
-    let _too_slow = timeout(DRAIN_MAX, async { while connections.join_next().await.is_some() {} }).await;
+    let _too_slow = timeout(DRAIN_MAX, places.until_empty()).await;
 }

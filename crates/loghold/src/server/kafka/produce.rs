@@ -1,15 +1,15 @@
 //! Turns the batches of a producer into appends.
 
+use budget::Share;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use kafka_wire::{Batch, Code, Header, Outcome, Producer, Records, Response, Topics};
 use sealer::Envelope;
 use streams::{Append, Appended, Error, Form, Sequence, To};
 
-use crate::server::budget::Share;
-use crate::server::kafka::broker::{Caller, refusal};
+use crate::server::kafka::broker::{Caller, busy, refusal};
 use crate::server::kafka::session::Reply;
-use crate::server::token::Scope;
+use crate::server::rights::Scope;
 
 /// The most bytes of one batch, when it is unpacked.
 pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -25,6 +25,23 @@ const INLINE_BYTES_MAX: usize = 1 << 20;
 const ENVELOPE_BYTES: usize = 20;
 const RECORD_OVERHEAD: usize = 64;
 
+/// Records are in memory as they came, in their envelopes, and as the log takes them.
+pub(super) const COPIES: usize = 3;
+
+/// The memory of a request. It has one share for all its batches, because it would otherwise wait for itself.
+struct Memory {
+    share: Share,
+    /// What the request and its earlier batches take.
+    used: usize,
+}
+
+impl Memory {
+    /// Takes so many bytes for the present batch.
+    async fn take(&mut self, caller: &Caller, bytes: usize) -> Outcome<()> {
+        caller.broker.daemon.budget.bodies.grow(&mut self.share, self.used + bytes).await.map_err(busy)
+    }
+}
+
 /// Puts the batches of a request into the queues of their logs. Returns the reply, and whether the connection has to end
 /// after it.
 pub(super) async fn produce(
@@ -32,16 +49,16 @@ pub(super) async fn produce(
     header: &Header,
     acks: i16,
     batches: Topics<Bytes>,
-    mut shares: Vec<Share>,
+    (share, used): (Share, usize),
 ) -> (Reply, bool) {
-    let (mut queued, mut is_last) = (Vec::new(), false);
+    let (mut queued, mut is_last, mut memory) = (Vec::new(), false, Memory { share, used });
     for (topic, parts) in batches {
         let mut of_topic = Vec::new();
         for (number, batch) in parts {
-            let (mut share, written) = (Share::default(), check(caller, acks, &topic, number));
+            let written = check(caller, acks, &topic, number);
             let written = async {
                 written?;
-                enqueue(caller, &topic, &batch, &mut share).await
+                enqueue(caller, &topic, &batch, &mut memory).await
             }
             .await;
             // The client sends this batch again. The batches that it has sent meanwhile must not overtake it.
@@ -49,7 +66,6 @@ pub(super) async fn produce(
                 .as_ref()
                 .is_err_and(|refusal| matches!(refusal.code, Code::KafkaStorageError | Code::CorruptMessage));
             of_topic.push((number, written));
-            shares.push(share);
         }
         queued.push((topic, of_topic));
     }
@@ -60,7 +76,8 @@ pub(super) async fn produce(
             let mut of_topic = Vec::new();
             for (number, written) in parts {
                 let appended = async { written?.await.map_err(|error| caller.told(refusal(error))) }.await;
-                has_failed |= appended.is_err();
+                has_failed |=
+                    appended.as_ref().inspect_err(|refusal| caller.count_refused(&topic, refusal)).is_err();
                 of_topic.push((
                     number,
                     appended.map(|appended| appended.first.map_or(-1, |first| first.get().cast_signed() - 1)),
@@ -68,17 +85,17 @@ pub(super) async fn produce(
             }
             topics.push((topic, of_topic));
         }
-        drop(shares);
+        drop(memory);
         // A producer that wants no response learns of a failure only by the end of its connection.
         let response =
             if acks == 0 { Vec::new() } else { Response::Produce(topics).write(correlation, version) };
-        (response, acks == 0 && has_failed, Vec::new())
+        (response, acks == 0 && has_failed, Share::default())
     };
     (reply.boxed(), is_last)
 }
 
 fn check(caller: &Caller, acks: i16, topic: &str, number: i32) -> Outcome<()> {
-    caller.expect(Scope::Append, Code::TopicAuthorizationFailed)?;
+    caller.expect_for(Scope::Append, topic)?;
     if !(-1..=1).contains(&acks) {
         return Err(caller.told(Code::InvalidRequiredAcks.because("acks is one of 0, 1 and all")));
     }
@@ -89,20 +106,21 @@ async fn enqueue(
     caller: &Caller,
     topic: &str,
     bytes: &Bytes,
-    share: &mut Share,
+    memory: &mut Memory,
 ) -> Outcome<impl Future<Output = Result<Appended, Error>> + use<>> {
     let queued = async {
         let batch = Batch::read(bytes)?;
-        let (records, count) = (unpack(caller, &batch, share).await?, batch.count);
-        // The records are in memory as they came, in their envelopes, and as the log takes them.
-        let (size, budget) = (records.size() + count * ENVELOPE_BYTES, &caller.broker.daemon.budget);
-        budget.grow(share, 3 * size + count * RECORD_OVERHEAD).await.map_err(refusal)?;
+        let (records, count) = (unpack(caller, &batch, memory).await?, batch.count);
+        let size = records.size() + count * ENVELOPE_BYTES;
+        memory.take(caller, (COPIES - 1) * size + count * RECORD_OVERHEAD).await?;
         let body = if size > INLINE_BYTES_MAX * 2 {
             caller.in_thread(move |_| framed(&records, size)).await
         } else {
             framed(&records, size)
         }?;
-        budget.grow(share, 2 * body.len() + count * RECORD_OVERHEAD).await.map_err(refusal)?;
+        let bytes = (COPIES - 1) * body.len() + count * RECORD_OVERHEAD;
+        memory.take(caller, bytes).await?;
+        memory.used += bytes;
         let sequence = batch.producer.map(|Producer { id, epoch, sequence }| Sequence {
             producer: id,
             epoch,
@@ -117,7 +135,7 @@ async fn enqueue(
         .map_err(|refused| caller.told(refused.code.because(format!("records for {topic}: {refused}"))))
 }
 
-async fn unpack(caller: &Caller, batch: &Batch, share: &mut Share) -> Outcome<Records> {
+async fn unpack(caller: &Caller, batch: &Batch, memory: &mut Memory) -> Outcome<Records> {
     let too_large = || {
         Code::MessageTooLarge
             .because(format!("a batch has at most {} MiB when it is unpacked", BATCH_BYTES_MAX >> 20))
@@ -126,7 +144,7 @@ async fn unpack(caller: &Caller, batch: &Batch, share: &mut Share) -> Outcome<Re
         return batch.unpack(BATCH_BYTES_MAX)?.ok_or_else(too_large);
     }
     for bytes_max in UNPACKED_BYTES {
-        caller.broker.daemon.budget.grow(share, bytes_max).await.map_err(refusal)?;
+        memory.take(caller, bytes_max).await?;
         let own = batch.clone();
         let unpacked = if bytes_max > INLINE_BYTES_MAX {
             caller.in_thread(move |_| own.unpack(bytes_max)).await

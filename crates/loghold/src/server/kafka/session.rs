@@ -1,21 +1,27 @@
 //! `Session`: finds out who a client is, and hands each of its requests to the function for its kind.
 
+use std::sync::Arc;
+
+use budget::Share;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use kafka_wire::{Api, Code, Header, Node, Outcome, Request, Response};
 
-use crate::server::budget::Share;
-use crate::server::kafka::broker::{Caller, random};
+use crate::server::held::SHORT_BYTES_MAX;
+use crate::server::kafka::broker::{Caller, busy, random};
 use crate::server::kafka::{fetch, groups, produce, topics};
-use crate::server::token::{Scope, Scopes};
+use crate::server::rights::{Rights, Scope};
+
+/// A longer fetch is answered at once, because it keeps its memory while it waits.
+const WAITING_BYTES_MAX: usize = 512 << 10;
 
 const NO_TRANSACTIONS: &str = "transactions are not offered: leave out transactional.id";
 const NO_TOKEN: &str =
     "this daemon needs a token that it knows, as the password of SASL with the mechanism PLAIN";
 
 /// It yields the bytes of a response, whether the connection ends after it, and the memory that is taken until it is sent.
-pub(super) type Reply = BoxFuture<'static, (Vec<u8>, bool, Vec<Share>)>;
+pub(super) type Reply = BoxFuture<'static, (Vec<u8>, bool, Share)>;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -24,31 +30,34 @@ pub(super) struct Session {
     token: Option<String>,
     /// After the first version of the handshake, the password comes without a header.
     awaits_bare_password: bool,
+    /// Whether its last reply has memory of the budget.
+    pub(super) has_long_reply: bool,
 }
 
 impl Session {
     pub(super) fn new(caller: Caller) -> Session {
-        Session { caller, token: None, awaits_bare_password: false }
+        Session { caller, token: None, awaits_bare_password: false, has_long_reply: false }
     }
 
     /// Returns whether the client has yet to show a token.
     pub(super) fn is_stranger(&self) -> bool {
-        self.scopes().is_none()
+        self.rights().is_none()
     }
 
-    fn scopes(&self) -> Option<Scopes> {
+    fn rights(&self) -> Option<Arc<Rights>> {
         match &self.caller.broker.daemon.credentials.token {
-            Some(tokens) => tokens.scopes_of(self.token.as_ref()?),
-            None => Some(Scopes::ALL),
+            Some(tokens) => tokens.rights_of(self.token.as_ref()?),
+            None => Some(Rights::all()),
         }
     }
 
     /// Returns the reply to a request, and whether no further request may be read. After an error, the connection ends
     /// without a response, because the protocol has none for it.
     pub(super) async fn handle(&mut self, request: Bytes, share: Share) -> Outcome<(Reply, bool)> {
-        let at_once = |bytes, is_last, shares| Ok((ready((bytes, is_last, shares)).boxed(), is_last));
+        let at_once = |bytes, is_last, share| Ok((ready((bytes, is_last, share)).boxed(), is_last));
+        self.has_long_reply = false;
         if std::mem::take(&mut self.awaits_bare_password) {
-            return self.authenticate(&request).and_then(|()| at_once(vec![0; 4], false, Vec::new()));
+            return self.authenticate(&request).and_then(|()| at_once(vec![0; 4], false, Share::default()));
         }
         let (header, body) = Header::read(request)?;
         let Header { correlation, version, .. } = header;
@@ -56,21 +65,31 @@ impl Session {
         let api = match header.api() {
             // A client begins with its newest version of this request, and learns from the response which ones there are.
             Err(refusal) if header.key == Api::ApiVersions as i16 => {
-                return at_once(Response::ApiVersions(Err(refusal)).write(correlation, 0), false, Vec::new());
+                return at_once(
+                    Response::ApiVersions(Err(refusal)).write(correlation, 0),
+                    false,
+                    Share::default(),
+                );
             }
             api => api?,
         };
         if !matches!(api, Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate) {
-            self.caller.scopes =
-                self.scopes().ok_or_else(|| Code::SaslAuthenticationFailed.because(NO_TOKEN))?;
+            self.caller.sender.rights =
+                self.rights().ok_or_else(|| Code::SaslAuthenticationFailed.because(NO_TOKEN))?;
         }
-        let mut shares = vec![share];
+        let (len, mut memory) = (body.len(), Share::default());
         let response = match Request::read(api, version, body)? {
             Request::Produce { acks, batches } => {
-                return Ok(produce::produce(&self.caller, &header, acks, batches, shares).await);
+                return Ok(produce::produce(&self.caller, &header, acks, batches, (share, len)).await);
             }
-            Request::Fetch(fetching) => {
-                Response::Fetch(fetch::fetch(&self.caller, fetching, &mut shares).await)
+            Request::Fetch(mut fetching) => {
+                fetching.wait_ms = if len > WAITING_BYTES_MAX { 0 } else { fetching.wait_ms };
+                Response::Fetch(fetch::fetch(&self.caller, fetching, &mut memory).await)
+            }
+            // These wait for other members, and their group has its own memory.
+            request @ (Request::JoinGroup(_) | Request::SyncGroup { .. }) => {
+                drop(share);
+                Box::pin(answer(&self.caller, request)).await?
             }
             Request::SaslHandshake { mechanism } => {
                 let why = format!("it asks for the SASL mechanism {mechanism:?}, and only PLAIN is offered");
@@ -88,7 +107,13 @@ impl Session {
         };
         let is_last =
             matches!(response, Response::SaslHandshake(Err(_)) | Response::SaslAuthenticate(Err(_)));
-        at_once(response.write(correlation, version), is_last, shares)
+        let bytes = response.write(correlation, version);
+        drop(response);
+        self.has_long_reply = bytes.len() > SHORT_BYTES_MAX;
+        let held = if self.has_long_reply { bytes.len() } else { 0 };
+        memory.shrink(held);
+        self.caller.broker.daemon.budget.answers.grow_at_once(&mut memory, held).map_err(busy)?;
+        at_once(bytes, is_last, memory)
     }
 
     /// Takes the message of PLAIN, which has an identity, a user and a password with a zero byte between them. Only the
@@ -98,7 +123,7 @@ impl Session {
             .splitn(3, |byte| *byte == 0)
             .nth(2)
             .and_then(|password| String::from_utf8(password.to_vec()).ok());
-        self.scopes().map(drop).ok_or_else(|| {
+        self.rights().map(drop).ok_or_else(|| {
             Code::SaslAuthenticationFailed.because("the password is none of the daemon's tokens")
         })
     }

@@ -5,7 +5,7 @@ use streams::{Error, Keep, Make, Remove, To, expect_stream_name};
 
 use crate::server::kafka::broker::{Caller, refusal};
 use crate::server::kafka::produce::BATCH_BYTES_MAX;
-use crate::server::token::Scope;
+use crate::server::rights::Scope;
 
 const ONE_PARTITION: &str = "a topic has exactly one partition";
 
@@ -16,11 +16,20 @@ type Outcomes = Vec<(String, Outcome<()>)>;
 pub(super) async fn metadata(caller: &Caller, names: Option<Vec<String>>, may_create: bool) -> Outcomes {
     let (streams, mut outcomes) = (&caller.broker.streams, Vec::new());
     let Some(names) = names else {
-        return streams.named().iter().map(|stream| (stream.name().to_owned(), Ok(()))).collect();
+        let all = streams.named().into_iter().filter(|stream| caller.sender.rights.sees(stream.name()));
+        return all.map(|stream| (stream.name().to_owned(), Ok(()))).collect();
     };
     for name in names {
+        if let Err(refused) = expect_visible(caller, &name) {
+            // A producer gives up here, before it sends any records.
+            if may_create && caller.sender.rights.has_for_some(Scope::Append) {
+                caller.count_refused(&name, &refused);
+            }
+            outcomes.push((name, Err(refused)));
+            continue;
+        }
         let found = match streams.find(&name) {
-            Err(Error::NoStream(_)) if may_create && caller.scopes.has(Scope::Append) => {
+            Err(Error::NoStream(_)) if may_create && caller.sender.rights.has_for(Scope::Append, &name) => {
                 streams.change(To::Name(&name), Make).await
             }
             found => found.map(drop),
@@ -36,11 +45,18 @@ pub(super) async fn metadata(caller: &Caller, names: Option<Vec<String>>, may_cr
     outcomes
 }
 
+/// The answer is the same whether the topic exists or not.
+fn expect_visible(caller: &Caller, topic: &str) -> Outcome<()> {
+    let why =
+        || Code::TopicAuthorizationFailed.because(format!("its token has no scope for the stream {topic}"));
+    caller.sender.rights.sees(topic).then_some(()).ok_or_else(|| caller.told(why()))
+}
+
 pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: bool) -> Outcomes {
     let (streams, mut outcomes) = (&caller.broker.streams, Vec::new());
     for topic in topics {
         let made = async {
-            caller.expect(Scope::Append, Code::TopicAuthorizationFailed)?;
+            caller.expect_for(Scope::Append, &topic.name)?;
             if streams.find(&topic.name).is_ok() {
                 return Err(
                     Code::TopicAlreadyExists.because(format!("the topic {} exists already", topic.name))
@@ -112,7 +128,7 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
     let mut outcomes = Vec::new();
     for name in names {
         let removed = async {
-            caller.expect(Scope::Administer, Code::TopicAuthorizationFailed)?;
+            caller.expect_for(Scope::Administer, &name)?;
             caller
                 .broker
                 .streams
@@ -139,6 +155,7 @@ pub(super) fn configs(caller: &Caller, resources: Vec<Resource>) -> Vec<(i8, Str
             ];
             return Ok(of_broker.map(|(name, value)| (name, value.to_owned())).to_vec());
         }
+        expect_visible(caller, &resource.name)?;
         Ok(settings(&caller.partition(&resource.name, 0)?.state(0).map_err(refusal)?.keep))
     };
     let describe = |resource: Resource| {

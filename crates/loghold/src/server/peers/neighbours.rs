@@ -24,7 +24,7 @@ use crate::args::settings::Settings;
 use crate::health::outlook::KnownFleet;
 use crate::operations::join::machine_name;
 use crate::process::exit::Outcome;
-use crate::server::access::read_keys;
+use crate::server::keys::read_unlimited;
 use crate::server::peers::layered_store::AnyStore;
 
 /// How often it is checked whether this worker has read a new plan. That takes no request.
@@ -81,7 +81,7 @@ impl Neighbours {
         if arguments.fleet.as_ref().is_none_or(|fleet| fleet.scheme() == "file") {
             return Ok(None);
         }
-        let keys = arguments.keys.as_deref().map(read_keys).transpose()?;
+        let keys = arguments.keys.as_deref().map(read_unlimited).transpose()?;
         let own_name = std::env::var("LOGHOLD_WORKER").unwrap_or_else(|_| machine_name());
         Ok(Some(Arc::new(Neighbours {
             holders: Holders::new(own_name),

@@ -7,16 +7,24 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use budget::Room;
 use http_body_util::{BodyExt, Collected, Limited};
 use http_server::header;
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderMap, HeaderValue, IF_NONE_MATCH};
+use hyper::header::{
+    AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderMap, HeaderValue, IF_NONE_MATCH, RETRY_AFTER,
+};
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
-use s3_endpoint::{Body, Keys, Route, whole};
+use s3_endpoint::{Body, Route, whole};
 use serde_json::{Value, json};
-use streams::Catalog;
+use streams::{Catalog, Streams};
 use tokio::time::timeout;
+
+use crate::server::chosen::Chosen;
+use crate::server::held::within;
+use crate::server::keys::EngineKeys;
+use crate::server::rights::{Rights, Scope};
 
 /// The first part of every path. If a bucket has this name, there is no catalog.
 pub(super) const FIRST: &str = "v1";
@@ -30,8 +38,12 @@ const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(in crate::server) struct Rest {
     catalog: Catalog,
-    keys: Option<Keys>,
+    streams: Streams,
+    keys: Option<EngineKeys>,
     scheme: &'static str,
+    /// The address of the files, if the daemon was told one.
+    advertised: Option<String>,
+    memory: Room,
     /// How many requests were answered, refused for a mistake of the client, and failed.
     answers: [AtomicU64; 3],
 }
@@ -40,8 +52,25 @@ pub(in crate::server) struct Rest {
 struct Problem(StatusCode, &'static str, String);
 
 impl Rest {
-    pub(super) fn new(catalog: Catalog, keys: Option<Keys>, scheme: &'static str) -> Rest {
-        Rest { catalog, keys, scheme, answers: Default::default() }
+    pub(super) fn new(
+        (streams, catalog): (&Streams, &Catalog),
+        keys: Option<EngineKeys>,
+        chosen: &Chosen,
+        memory: &Room,
+    ) -> Rest {
+        Rest {
+            catalog: catalog.clone(),
+            streams: streams.clone(),
+            keys,
+            scheme: chosen.scheme(),
+            advertised: chosen
+                .arguments
+                .s3_advertised
+                .as_ref()
+                .map(|url| url.as_str().trim_end_matches('/').to_owned()),
+            memory: memory.clone(),
+            answers: Default::default(),
+        }
     }
 
     /// Returns the function that answers the endpoint's requests below [`FIRST`].
@@ -67,12 +96,22 @@ impl Rest {
                 (status, Some(error).filter(|_| !is_head), None)
             }
         };
+        let text = body.map(|body| body.to_string()).unwrap_or_default();
+        let (status, text) = match within(&self.memory, text.into()) {
+            Ok(text) => (status, text),
+            Err(busy) => {
+                let error = json!({"error": {"message": busy.to_string(), "type": "ServiceUnavailableException", "code": 503}});
+                (StatusCode::SERVICE_UNAVAILABLE, error.to_string().into())
+            }
+        };
         let class = usize::from(status.as_u16() / 100).saturating_sub(3);
         if let Some(count) = self.answers.get(class) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        let text = body.map(|body| body.to_string()).unwrap_or_default();
-        let mut answer = Response::new(whole(text.into()));
+        let mut answer = Response::new(whole(text));
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
         *answer.status_mut() = status;
         answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         answer.headers_mut().extend(etag.map(|etag| (ETAG, etag)));
@@ -98,7 +137,8 @@ impl Rest {
             let what = "this catalog only reads: tables come from the logs that are sealed".to_owned();
             return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", what));
         }
-        let access = self.access(&head.headers)?;
+        let (access, rights) = self.access(&head.headers)?;
+        self.expect_visible(&rights, &parts)?;
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         // The protocol lets a server ignore the other parameters of these paths, such as those for pages.
         let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
@@ -108,11 +148,13 @@ impl Rest {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
             ["namespaces"] => {
                 if let Some(parent) = parent {
+                    self.expect_visible(&rights, &["namespaces", &parent])?;
                     self.catalog.expect_namespace(&dotted(&parent)).await?;
                     // Namespaces are not nested.
                     return plain(json!({"namespaces": []}));
                 }
-                let names = self.catalog.names().await;
+                let mut names = self.catalog.names().await;
+                names.retain(|name| self.shows(&rights, name, None));
                 plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
             }
             ["namespaces", namespace] => {
@@ -120,32 +162,13 @@ impl Rest {
                 plain(json!({"namespace": levels(namespace), "properties": {}}))
             }
             ["namespaces", namespace, "tables"] => {
-                let tables = self.catalog.tables(&dotted(namespace)).await?;
+                let mut tables = self.catalog.tables(&dotted(namespace)).await?;
+                tables.retain(|table| self.shows(&rights, namespace, Some(table)));
                 let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
                 plain(json!({"identifiers": names.collect::<Vec<_>>()}))
             }
             ["namespaces", namespace, "tables", table] => {
-                // The protocol knows only one kind of 404 for this path, and Java's client relies on that.
-                let of_table = |error| match Problem::from(error) {
-                    Problem(StatusCode::NOT_FOUND, _, what) => {
-                        Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
-                    }
-                    other => other,
-                };
-                if head.method == Method::HEAD {
-                    let is_there =
-                        self.catalog.has_table(&dotted(namespace), table).await.map_err(of_table)?;
-                    return if is_there { plain(Value::Null) } else { Err(no_table(namespace, table)) };
-                }
-                let found = self.catalog.load(&dotted(namespace), table).await.map_err(of_table)?;
-                let (found, location) = found.ok_or_else(|| no_table(namespace, table))?;
-                let answer = json!({
-                    "metadata-location": format!("{location}/{}", found.metadata_name),
-                    "metadata": found.metadata,
-                    "config": access,
-                    "storage-credentials": [{"prefix": format!("{location}/"), "config": access}]
-                });
-                Ok((answer, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
+                self.table(namespace, table, head.method == Method::HEAD, &access).await
             }
             _ => {
                 let what = format!("there is no {path} here");
@@ -154,26 +177,86 @@ impl Rest {
         }
     }
 
-    /// Returns the settings with which clients read the files of tables: address, key and secret.
-    fn access(&self, headers: &HeaderMap) -> Result<Value, Problem> {
+    async fn table(
+        &self,
+        namespace: &str,
+        table: &str,
+        is_head: bool,
+        access: &Value,
+    ) -> Result<(Value, Option<HeaderValue>), Problem> {
+        // The protocol knows only one kind of 404 for this path, and Java's client relies on that.
+        let of_table = |error| match Problem::from(error) {
+            Problem(StatusCode::NOT_FOUND, _, what) => {
+                Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
+            }
+            other => other,
+        };
+        if is_head {
+            let is_there = self.catalog.has_table(&dotted(namespace), table).await.map_err(of_table)?;
+            return if is_there { Ok((Value::Null, None)) } else { Err(no_table(namespace, table)) };
+        }
+        let found = self.catalog.load(&dotted(namespace), table).await.map_err(of_table)?;
+        let (found, location) = found.ok_or_else(|| no_table(namespace, table))?;
+        let answer = json!({
+            "metadata-location": format!("{location}/{}", found.metadata_name),
+            "metadata": found.metadata,
+            "config": access,
+            "storage-credentials": [{"prefix": format!("{location}/"), "config": access}]
+        });
+        Ok((answer, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
+    }
+
+    /// A key with patterns sees only the tables of its streams, and their namespace.
+    fn shows(&self, rights: &Rights, namespace: &str, table: Option<&str>) -> bool {
+        let is_own = |table| {
+            self.streams.name_of_table(table).is_some_and(|stream| rights.has_for(Scope::Read, &stream))
+        };
+        rights.has(Scope::Read)
+            || (self.streams.site().is_some_and(|site| site.namespace == namespace)
+                && table.is_none_or(is_own))
+    }
+
+    /// What a key may not see does not exist for it.
+    fn expect_visible(&self, rights: &Rights, path: &[&str]) -> Result<(), Problem> {
+        match path {
+            ["namespaces", namespace, "tables", table] if !self.shows(rights, namespace, Some(table)) => {
+                let what = format!("{namespace} has no table {table} that this key may read");
+                Err(Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what))
+            }
+            ["namespaces", namespace, ..] if !self.shows(rights, namespace, None) => {
+                Err(streams::Error::NoDataset(format!(
+                    "there is no namespace {namespace} that this key may read"
+                ))
+                .into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the settings with which a client reads the files of tables, which are an address, a key and a secret. Also returns its
+    /// rights.
+    fn access(&self, headers: &HeaderMap) -> Result<(Value, Arc<Rights>), Problem> {
         let (key, secret) = match &self.keys {
             None => ("local".to_owned(), "local".to_owned()),
             Some(keys) => {
                 let token = header(headers, AUTHORIZATION).and_then(|text| text.strip_prefix("Bearer "));
-                token.and_then(|token| keys.of_token(token)).ok_or_else(not_authorized)?
+                token.and_then(|token| keys.secrets.of_token(token)).ok_or_else(not_authorized)?
             }
         };
         // The client reached the catalog by this name, so it can reach the files by it too.
-        let host = header(headers, HOST).unwrap_or_default();
-        Ok(json!({
+        let scheme =
+            header(headers, "x-forwarded-proto").filter(|scheme| *scheme == "https").unwrap_or(self.scheme);
+        let asked = || format!("{scheme}://{}", header(headers, HOST).unwrap_or_default());
+        let access = json!({
             // ClickHouse needs the slash.
-            "s3.endpoint": format!("{}://{host}/", self.scheme),
+            "s3.endpoint": self.advertised.clone().unwrap_or_else(asked) + "/",
             "s3.access-key-id": key,
             "s3.secret-access-key": secret,
             "s3.region": "us-east-1",
             "client.region": "us-east-1",
             "s3.path-style-access": "true"
-        }))
+        });
+        Ok((access, self.keys.as_ref().map_or_else(Rights::all, |keys| keys.rights_of(&key))))
     }
 
     /// Exchanges a key and its secret for a token. Some clients send them in a header, others in a form.
@@ -186,7 +269,7 @@ impl Rest {
         let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
         let (key, secret) = pair.unwrap_or((field("client_id"), field("client_secret")));
         let token = match &self.keys {
-            Some(keys) => keys.token(key, secret).ok_or_else(not_authorized)?,
+            Some(keys) => keys.secrets.token(key, secret).ok_or_else(not_authorized)?,
             // Any program on this machine may read.
             None => "local".to_owned(),
         };

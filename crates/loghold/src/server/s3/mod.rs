@@ -13,18 +13,21 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use budget::Room;
 use chunk_store::missing_dir;
 use http_server::Server;
 use object_cache::{Cache, CacheOptions};
-use s3_endpoint::{Endpoint, Keys};
+use s3_endpoint::{Endpoint, Proxy};
 use sealer::Objects;
 use streams::{Catalog, Output, Streams, TableCopies};
 use tokio::runtime::Handle;
+use url::Position;
 
 use crate::health::trouble::Trouble;
 use crate::process::exit::{Failure, Outcome};
 use crate::server::access::Credentials;
 use crate::server::chosen::Chosen;
+use crate::server::keys::EngineKeys;
 use crate::server::named;
 use crate::server::s3::bucket::OpenBucket;
 use crate::server::s3::dead_copies::OwnCopies;
@@ -43,7 +46,9 @@ pub(super) struct Front {
     pub(super) rest: Arc<Rest>,
     objects: Objects,
     catalog: Catalog,
-    keys: Option<Keys>,
+    keys: Option<EngineKeys>,
+    streams: Streams,
+    proxy: Option<Proxy>,
     server: Server,
     /// `None` if no socket is open.
     address: Option<SocketAddr>,
@@ -77,16 +82,23 @@ impl Front {
     pub(super) fn new(
         (streams, catalog): (&Streams, &Catalog),
         (credentials, server): (&Credentials, &Server),
-        (address, scheme): (Option<SocketAddr>, &'static str),
+        (address, chosen): (Option<SocketAddr>, &Chosen),
+        answers: &Room,
         runtime: &Handle,
     ) -> Front {
         let (objects, keys) = (streams.objects().clone(), credentials.keys.clone());
-        let rest = Arc::new(Rest::new(catalog.clone(), keys.clone(), scheme));
+        let rest = Arc::new(Rest::new((streams, catalog), keys.clone(), chosen, answers));
+        let proxy = chosen.arguments.s3_advertised.as_ref().map(|url| Proxy {
+            host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
+            prefix: url.path().trim_end_matches('/').to_owned(),
+        });
         Front {
             rest,
             objects,
             catalog: catalog.clone(),
             keys,
+            streams: streams.clone(),
+            proxy,
             server: server.clone(),
             address,
             runtime: runtime.clone(),
@@ -181,7 +193,10 @@ impl Front {
         self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalogued)).collect());
         let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
         let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).refusing_own_requests();
-        endpoint = self.keys.iter().cloned().fold(endpoint, Endpoint::with_keys);
+        endpoint = self.keys.iter().fold(endpoint, |endpoint, keys| {
+            endpoint.with_keys(keys.secrets.clone()).with_gate(keys.gate(&self.streams))
+        });
+        endpoint = self.proxy.iter().cloned().fold(endpoint, Endpoint::behind);
         endpoint = before.iter().map(|before| &*before.endpoint).fold(endpoint, Endpoint::counting_on);
         if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
             endpoint = endpoint.with_route(iceberg_rest::FIRST, self.rest.route());

@@ -9,6 +9,7 @@ use arrow_array::{
 use arrow_select::concat::concat_batches;
 use chunk_store::FileKind;
 use host::sim::{Random, SimDisk};
+use parquet::arrow::ArrowWriter;
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataReader};
 
 use super::*;

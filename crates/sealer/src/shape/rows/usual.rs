@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
-use crate::shape::rows::{OBJECTS_MAX, Slot};
+use crate::shape::rows::Slot;
 use crate::shape::tree::Node;
 use crate::values::json::{Json, special};
 use crate::values::value::Cell;
@@ -43,6 +43,8 @@ pub(super) struct Usual {
     /// How many items its lists have, and how many of them are objects.
     pub(super) items: usize,
     pub(super) objects: usize,
+    /// A record with more objects in its lists is not usual.
+    pub(super) objects_max: usize,
     /// How many records are not tried, and how many after the next failure.
     pause: (u32, u32),
 }
@@ -83,7 +85,7 @@ impl Usual {
             let text = simdutf8::basic::from_utf8(bytes).ok()?;
             let start = next(text, 0).filter(|(first, _)| *first == b'{')?.1;
             let (end, _) = self.object(text, start + 1, (root, slot), at)?;
-            (next(text, end).is_none() && self.objects <= OBJECTS_MAX).then_some(())
+            next(text, end).is_none().then_some(())
         };
         let is_usual = read().is_some();
         if is_usual {
@@ -220,6 +222,9 @@ impl Usual {
                 let before = self.exact.len();
                 self.exact.extend(["\"", &number.to_string(), "\":"]);
                 self.objects += usize::from(first == b'{');
+                if self.objects > self.objects_max {
+                    return None;
+                }
                 self.nested(text, start, (item, cells), (slot.items + number, before))
                     .filter(|(_, is_real)| *is_real)?
                     .0

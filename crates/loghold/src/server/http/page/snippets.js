@@ -38,7 +38,7 @@ export function forReading(table, { engines, needs_key: needsKey }) {
   const url = new URL(engines ?? location.origin);
   // Such an address stands for all addresses of the daemon's machine.
   url.hostname = ["0.0.0.0", "[::]"].includes(url.hostname) ? location.hostname : url.hostname;
-  const [catalog, [namespace, name]] = [url.origin, table.split(".")];
+  const [catalog, [namespace, name]] = [url.href.replace(/\/$/, ""), table.split(".")];
   const [key, secret] = needsKey ? ["ACCESS_KEY", "SECRET"] : ["local", "local"];
   const tokens = `${catalog}/v1/oauth/tokens`;
   const [inDuckdb, inPython, inClickhouse] = needsKey

@@ -1,0 +1,19 @@
+//! `loghold stream resume`: lets a paused table work again.
+
+use reqwest::Method;
+use serde_json::Value;
+
+use crate::args::settings::Settings;
+use crate::args::stream::ServerArguments;
+use crate::commands::stream::client::Client;
+use crate::process::exit::{Exit, Outcome};
+use crate::process::runtime::runtime;
+use crate::terminal::output::print_object;
+
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let client = Client::new(server, settings)?;
+    let answer: Value =
+        runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name, "pause"], &[])))?;
+    let outcome = if answer.get("was_paused") == Some(&Value::Bool(true)) { "resumed" } else { "not paused" };
+    print_object(settings.format, &answer, || vec![(outcome, name.to_owned())])
+}

@@ -1,0 +1,128 @@
+//! `Packed`: rows that wait for the end of their row group, without the room that Arrow gives to nulls. Pure.
+
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray;
+use arrow_array::{Array, ArrayRef, ListArray, RecordBatch, StructArray, make_array, new_null_array};
+use arrow_buffer::{ArrowNativeType, NullBuffer, OffsetBuffer};
+use arrow_data::ArrayData;
+use arrow_data::transform::MutableArrayData;
+use arrow_schema::{ArrowError, DataType, Field, Fields};
+
+use crate::shape::{converted, id_of};
+
+/// What a packed column takes besides its buffers.
+const COLUMN_BYTES: usize = 400;
+
+/// Some rows. A column that is null in all of them is left out.
+pub(super) struct Packed {
+    pub(super) rows: usize,
+    /// It depends on the values alone.
+    pub(super) bytes: usize,
+    columns: Columns,
+}
+
+/// By their field ids, in order.
+struct Columns(Vec<(Option<u32>, Column)>);
+
+enum Column {
+    Dense(ArrayRef),
+    /// Which cells have values, and these values.
+    Sparse(NullBuffer, Box<ArrayData>),
+    Struct(Option<NullBuffer>, Columns),
+    List(Option<NullBuffer>, OffsetBuffer<i32>, Option<Box<Column>>),
+}
+
+impl Packed {
+    pub(super) fn of(rows: &RecordBatch) -> Result<Packed, ArrowError> {
+        let mut bytes = 0;
+        let columns = Columns::of(rows.schema_ref().fields(), rows.columns(), &mut bytes)?;
+        Ok(Packed { rows: rows.num_rows(), bytes, columns })
+    }
+
+    /// Returns the values of a column. Its field may be of a later shape, and may lack fields of its structs.
+    pub(super) fn column(&self, field: &Field) -> Result<ArrayRef, ArrowError> {
+        unpacked(self.columns.find(field), field.data_type(), self.rows)
+    }
+}
+
+impl Columns {
+    fn of(fields: &Fields, arrays: &[ArrayRef], bytes: &mut usize) -> Result<Columns, ArrowError> {
+        let mut columns = Vec::new();
+        for (field, array) in fields.iter().zip(arrays) {
+            columns.extend(Column::of(array, bytes)?.map(|column| (id_of(field), column)));
+        }
+        columns.sort_by_key(|(id, _)| *id);
+        columns.shrink_to_fit();
+        Ok(Columns(columns))
+    }
+
+    fn find(&self, field: &Field) -> Option<&Column> {
+        let place = self.0.binary_search_by_key(&id_of(field), |(id, _)| *id).ok()?;
+        self.0.get(place).map(|(_, column)| column)
+    }
+}
+
+impl Column {
+    fn of(array: &ArrayRef, bytes: &mut usize) -> Result<Option<Column>, ArrowError> {
+        if array.null_count() == array.len() {
+            return Ok(None);
+        }
+        let nulls = array.nulls().cloned();
+        *bytes += COLUMN_BYTES + array.len() / 8;
+        Ok(Some(match (array.data_type(), nulls) {
+            (DataType::Struct(fields), nulls) => {
+                Column::Struct(nulls, Columns::of(fields, array.as_struct().columns(), bytes)?)
+            }
+            (DataType::List(_), nulls) => {
+                let list = array.as_list::<i32>();
+                *bytes += list.len() * size_of::<i32>();
+                Column::List(nulls, list.offsets().clone(), Column::of(list.values(), bytes)?.map(Box::new))
+            }
+            (_, Some(nulls)) if nulls.null_count() > nulls.len() / 4 * 3 => {
+                let all = array.to_data();
+                let mut values =
+                    MutableArrayData::try_new(vec![&all], false, nulls.len() - nulls.null_count())?;
+                nulls.valid_slices().try_for_each(|(start, end)| values.try_extend(0, start, end))?;
+                let values = values.freeze();
+                *bytes += values.get_slice_memory_size()?;
+                Column::Sparse(nulls, Box::new(values))
+            }
+            _ => {
+                *bytes += array.to_data().get_slice_memory_size()?;
+                Column::Dense(ArrayRef::clone(array))
+            }
+        }))
+    }
+}
+
+fn unpacked(column: Option<&Column>, of: &DataType, len: usize) -> Result<ArrayRef, ArrowError> {
+    match (column, of) {
+        (None, _) => Ok(new_null_array(of, len)),
+        (Some(Column::Dense(array)), _) => converted(array, of),
+        (Some(Column::Sparse(nulls, values)), _) => {
+            let (mut all, mut taken) = (MutableArrayData::try_new(vec![values], true, len)?, 0);
+            for (start, end) in nulls.valid_slices() {
+                all.try_extend_nulls(start - all.len())?;
+                all.try_extend(0, taken, taken + end - start)?;
+                taken += end - start;
+            }
+            all.try_extend_nulls(len - all.len())?;
+            converted(&make_array(all.freeze()), of)
+        }
+        (Some(Column::Struct(nulls, columns)), DataType::Struct(fields)) => {
+            let arrays = fields.iter().map(|field| unpacked(columns.find(field), field.data_type(), len));
+            Ok(Arc::new(StructArray::try_new(
+                fields.clone(),
+                arrays.collect::<Result<_, _>>()?,
+                nulls.clone(),
+            )?))
+        }
+        (Some(Column::List(nulls, offsets, items)), DataType::List(field)) => {
+            let count = offsets.iter().next_back().map_or(0, |end| end.as_usize());
+            let items = unpacked(items.as_deref(), field.data_type(), count)?;
+            Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets.clone(), items, nulls.clone())?))
+        }
+        _ => Err(ArrowError::SchemaError(format!("a column is not {of}"))),
+    }
+}

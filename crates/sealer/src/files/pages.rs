@@ -1,0 +1,137 @@
+//! Reads a file of ours with one decompressor for all its columns. The library would make one of 100 KiB for each.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use host::locked;
+use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, RowGroups, RowSelection};
+use parquet::arrow::{ProjectionMask, parquet_to_arrow_field_levels};
+use parquet::basic::Compression;
+use parquet::column::page::{Page, PageIterator, PageMetadata, PageReader};
+use parquet::errors::{ParquetError, Result};
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use parquet::file::reader::ChunkReader;
+use parquet::file::serialized_reader::SerializedPageReader;
+use zstd::bulk::Decompressor;
+use zstd::zstd_safe::get_frame_content_size;
+
+/// No page of ours is longer.
+const PAGE_BYTES_MAX: u64 = 1 << 31;
+
+struct Groups<R> {
+    file: Arc<R>,
+    footer: Arc<ParquetMetaData>,
+    numbers: Range<usize>,
+    decompressor: Arc<Mutex<Decompressor<'static>>>,
+}
+
+/// One column of some row groups.
+struct Column<R>(Groups<R>, usize);
+
+/// One column of one row group. The library takes its pages for uncompressed ones.
+struct Pages<R: ChunkReader>(SerializedPageReader<R>, Arc<Mutex<Decompressor<'static>>>);
+
+/// Returns a reader of some row groups of a table that shapes itself.
+pub(crate) fn reader<R: ChunkReader + 'static>(
+    file: R,
+    (footer, numbers): (Arc<ParquetMetaData>, Range<usize>),
+    rows_at_a_time: usize,
+    selection: Option<RowSelection>,
+) -> Result<ParquetRecordBatchReader> {
+    let levels =
+        parquet_to_arrow_field_levels(footer.file_metadata().schema_descr(), ProjectionMask::all(), None)?;
+    let decompressor = Arc::new(Mutex::new(Decompressor::new()?));
+    let groups = Groups { file: Arc::new(file), footer, numbers, decompressor };
+    // The library takes memory for a whole batch, however few rows there are.
+    let rows_at_a_time = rows_at_a_time.min(groups.num_rows()).max(1);
+    ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, rows_at_a_time, selection)
+}
+
+impl<R: ChunkReader + 'static> RowGroups for Groups<R> {
+    fn num_rows(&self) -> usize {
+        self.row_groups().map(|group| usize::try_from(group.num_rows()).unwrap_or(0)).sum()
+    }
+
+    fn column_chunks(&self, place: usize) -> Result<Box<dyn PageIterator>> {
+        let own = Groups {
+            file: Arc::clone(&self.file),
+            footer: Arc::clone(&self.footer),
+            numbers: self.numbers.clone(),
+            decompressor: Arc::clone(&self.decompressor),
+        };
+        Ok(Box::new(Column(own, place)))
+    }
+
+    fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {
+        Box::new(self.numbers.clone().map(|number| self.footer.row_group(number)))
+    }
+
+    fn metadata(&self) -> &ParquetMetaData {
+        &self.footer
+    }
+}
+
+impl<R: ChunkReader + 'static> Column<R> {
+    fn pages_in(&self, group: &RowGroupMetaData) -> Result<Box<dyn PageReader>> {
+        let (Column(groups, place), rows) = (self, usize::try_from(group.num_rows())?);
+        let (file, column) = (Arc::clone(&groups.file), group.column(*place));
+        if !matches!(column.compression(), Compression::ZSTD(_)) {
+            return Ok(Box::new(SerializedPageReader::new(file, column, rows, None)?));
+        }
+        let plain = column.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
+        Ok(Box::new(Pages(
+            SerializedPageReader::new(file, &plain, rows, None)?,
+            Arc::clone(&groups.decompressor),
+        )))
+    }
+}
+
+impl<R: ChunkReader + 'static> Iterator for Column<R> {
+    type Item = Result<Box<dyn PageReader>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let number = self.0.numbers.next()?;
+        Some(self.pages_in(self.0.footer.row_group(number)))
+    }
+}
+
+impl<R: ChunkReader + 'static> PageIterator for Column<R> {}
+
+impl<R: ChunkReader> PageReader for Pages<R> {
+    fn get_next_page(&mut self) -> Result<Option<Page>> {
+        let Some(mut page) = self.0.get_next_page()? else { return Ok(None) };
+        let odd = || ParquetError::General("a page is none of ours".to_owned());
+        let (Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. }) = &mut page else {
+            return Err(odd());
+        };
+        if !buf.is_empty() {
+            let len = get_frame_content_size(buf)
+                .ok()
+                .flatten()
+                .filter(|len| *len <= PAGE_BYTES_MAX)
+                .ok_or_else(odd)?;
+            *buf = locked(&self.1).decompress(buf, usize::try_from(len)?)?.into();
+        }
+        Ok(Some(page))
+    }
+
+    fn peek_next_page(&mut self) -> Result<Option<PageMetadata>> {
+        self.0.peek_next_page()
+    }
+
+    fn skip_next_page(&mut self) -> Result<()> {
+        self.0.skip_next_page()
+    }
+
+    fn at_record_boundary(&mut self) -> Result<bool> {
+        self.0.at_record_boundary()
+    }
+}
+
+impl<R: ChunkReader> Iterator for Pages<R> {
+    type Item = Result<Page>;
+
+    fn next(&mut self) -> Option<Result<Page>> {
+        self.get_next_page().transpose()
+    }
+}

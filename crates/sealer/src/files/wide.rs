@@ -1,0 +1,158 @@
+//! `WideWriter`: writes a table with many columns one column at a time.
+//!
+//! The writer of a column has a dictionary and a compressor, which take 100 KiB or more however few values it has. So the rows of a
+//! group wait until it is complete, and only one such writer exists.
+
+use std::io;
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
+use parquet::arrow::ArrowSchemaConverter;
+use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowRowGroupWriterFactory, compute_leaves};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::properties::WriterPropertiesPtr;
+use parquet::file::writer::SerializedFileWriter;
+
+use crate::files::joining::join_batches;
+use crate::files::packed::Packed;
+use crate::files::properties::{SHAPED_GROUP_ROWS, TEXT_PAGE_ROWS, properties_of_shape};
+
+/// A row group ends with the rows that bring it to this size.
+const GROUP_BYTES: usize = 24 << 20;
+
+/// The first rows are examined up to this size.
+const SAMPLE_BYTES: usize = 1 << 20;
+
+/// The memory for what a footer and the indices say about one column of one row group.
+pub(super) const COLUMN_CHUNK_BYTES: usize = 1200;
+
+/// A file of a table that shapes itself, while it is written.
+pub(super) struct WideWriter {
+    file: SerializedFileWriter<Vec<u8>>,
+    /// Each column with values within its structs and lists, and how it is written, once the first group has shown that.
+    leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
+    waiting: Vec<Packed>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl WideWriter {
+    /// A short file is not examined.
+    pub(super) fn new(schema: &Schema, is_short: bool) -> Result<WideWriter, ParquetError> {
+        let properties = Arc::new(properties_of_shape(schema, None)?);
+        let root = ArrowSchemaConverter::new().convert(schema)?.root_schema_ptr();
+        let leaves = schema.fields().iter().flat_map(leaves_of);
+        Ok(WideWriter {
+            leaves: leaves.map(|leaf| (leaf, is_short.then(|| Arc::clone(&properties)))).collect(),
+            file: SerializedFileWriter::new(Vec::new(), root, properties)?,
+            waiting: Vec::new(),
+            rows: 0,
+            bytes: 0,
+        })
+    }
+
+    /// Adds rows, whose columns are matched by field id.
+    pub(super) fn write(&mut self, rows: &RecordBatch) -> Result<(), ParquetError> {
+        if self.rows + rows.num_rows() > SHAPED_GROUP_ROWS {
+            self.end_group()?;
+        }
+        let rows = Packed::of(rows)?;
+        (self.rows, self.bytes) = (self.rows + rows.rows, self.bytes + rows.bytes);
+        self.waiting.push(rows);
+        if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
+    }
+
+    pub(super) fn end_group(&mut self) -> Result<(), ParquetError> {
+        let waiting = std::mem::take(&mut self.waiting);
+        self.bytes = 0;
+        if std::mem::take(&mut self.rows) == 0 {
+            return Ok(());
+        }
+        let mut group = self.file.next_row_group()?;
+        for (leaf, properties) in &mut self.leaves {
+            let schema = Arc::new(Schema::new([Arc::clone(leaf)]));
+            let properties = match properties {
+                Some(known) => known,
+                none => none
+                    .insert(Arc::new(properties_of_shape(&schema, Some(&sample(&schema, leaf, &waiting)?))?)),
+            };
+            encoded((schema, leaf), Arc::clone(properties), &waiting)?.append_to_row_group(&mut group)?;
+        }
+        group.close().map(drop)
+    }
+
+    /// Returns how many columns its finished row groups have together.
+    pub(super) fn column_chunks(&self) -> usize {
+        self.file.flushed_row_groups().len() * self.leaves.len()
+    }
+
+    /// Estimates its memory while it ends the present group, without the finished bytes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        2 * self.bytes + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
+    }
+
+    pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
+        self.file.inner_mut()
+    }
+
+    pub(super) fn finish(&mut self) -> Result<ParquetMetaData, ParquetError> {
+        self.end_group()?;
+        self.file.finish()
+    }
+}
+
+/// Returns a field once for each column with values in it, each time without the others.
+fn leaves_of(field: &FieldRef) -> Vec<FieldRef> {
+    let around = |of| Arc::new(Field::clone(field).with_data_type(of));
+    match field.data_type() {
+        DataType::Struct(fields) => fields
+            .iter()
+            .flat_map(leaves_of)
+            .map(|leaf| around(DataType::Struct(vec![leaf].into())))
+            .collect(),
+        DataType::List(items) => {
+            leaves_of(items).into_iter().map(|leaf| around(DataType::List(leaf))).collect()
+        }
+        _ => vec![Arc::clone(field)],
+    }
+}
+
+/// Returns how many columns with values a file has.
+pub(super) fn count_leaves(of: &DataType) -> usize {
+    match of {
+        DataType::Struct(fields) => fields.iter().map(|field| count_leaves(field.data_type())).sum(),
+        DataType::List(items) => count_leaves(items.data_type()),
+        _ => 1,
+    }
+}
+
+fn sample(schema: &SchemaRef, leaf: &Field, all: &[Packed]) -> Result<RecordBatch, ParquetError> {
+    let (mut batches, mut rows, mut bytes) = (Vec::new(), 0, 0);
+    for packed in all {
+        if rows >= TEXT_PAGE_ROWS || bytes >= SAMPLE_BYTES {
+            break;
+        }
+        let column = packed.column(leaf)?;
+        (rows, bytes) = (rows + packed.rows, bytes + column.to_data().get_slice_memory_size()?);
+        batches.push(RecordBatch::try_new(Arc::clone(schema), vec![column])?);
+    }
+    Ok(join_batches(schema, &batches)?)
+}
+
+/// The library only makes the writers of a whole file, so each column gets a file of its own, which is never written.
+fn encoded(
+    (schema, leaf): (SchemaRef, &Field),
+    properties: WriterPropertiesPtr,
+    all: &[Packed],
+) -> Result<ArrowColumnChunk, ParquetError> {
+    let root = ArrowSchemaConverter::new().convert(&schema)?.root_schema_ptr();
+    let unwritten = SerializedFileWriter::new(io::sink(), root, properties)?;
+    let writer = ArrowRowGroupWriterFactory::new(&unwritten, schema).create_column_writers(0)?.pop();
+    let mut writer = writer.ok_or_else(|| ParquetError::General("a column has no values".to_owned()))?;
+    for packed in all {
+        compute_leaves(leaf, &packed.column(leaf)?)?.iter().try_for_each(|values| writer.write(values))?;
+    }
+    writer.close()
+}

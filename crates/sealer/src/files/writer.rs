@@ -1,0 +1,125 @@
+//! `Writer`: encodes the rows of a file, and ends its row groups.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use arrow_schema::{Schema, SchemaRef};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaData;
+
+use crate::files::properties::{properties, properties_of_shape};
+use crate::files::wide::{COLUMN_CHUNK_BYTES, WideWriter, count_leaves};
+
+/// With more columns than this, twins included, rows take less memory than the writers of all columns would.
+const NARROW_COLUMNS_MAX: usize = 64;
+
+/// What the writer of a column takes besides its values.
+const COLUMN_WRITER_BYTES: usize = 128 << 10;
+
+/// Rows that are longer on average count as long. A row group of a table that shapes itself ends when it has so many bytes of them,
+/// however well they compress, because a reader goes by the average row of a group.
+const LONG_ROW_BYTES: usize = 4 << 10;
+const LONG_ROWS_BYTES_MAX: usize = 24 << 20;
+
+pub(super) enum Writer {
+    /// Encodes rows as they come. A table that shapes itself counts the bytes of long rows in the present group.
+    Narrow(Box<ArrowWriter<Vec<u8>>>, Option<usize>),
+    Wide(Box<WideWriter>),
+}
+
+/// Returns whether a table that shapes itself is written one column at a time. Its rows may then have the columns of an
+/// earlier shape.
+pub(crate) fn is_wide(schema: &Schema) -> bool {
+    leaves_in(schema) > NARROW_COLUMNS_MAX
+}
+
+fn leaves_in(schema: &Schema) -> usize {
+    schema.fields().iter().map(|field| count_leaves(field.data_type())).sum()
+}
+
+impl Writer {
+    /// The first rows decide how the columns are written.
+    pub(super) fn of_plan(schema: &SchemaRef, first: &RecordBatch) -> Result<Writer, ParquetError> {
+        let writer = ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties(first)?))?;
+        Ok(Writer::Narrow(Box::new(writer), None))
+    }
+
+    /// `None` stands for a file that has only its first rows.
+    pub(super) fn of_shape(schema: &SchemaRef, first: Option<&RecordBatch>) -> Result<Writer, ParquetError> {
+        if is_wide(schema) {
+            return Ok(Writer::Wide(Box::new(WideWriter::new(schema, first.is_none())?)));
+        }
+        // Parquet's own schema says it all, and Arrow's copy would double the footer.
+        let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
+        let options = options.with_properties(properties_of_shape(schema, first)?);
+        Ok(Writer::Narrow(
+            Box::new(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options)?),
+            Some(0),
+        ))
+    }
+
+    pub(super) fn write(&mut self, rows: &RecordBatch) -> Result<(), ParquetError> {
+        match self {
+            Writer::Wide(writer) => writer.write(rows),
+            Writer::Narrow(writer, None) => writer.write(rows),
+            Writer::Narrow(writer, Some(long)) => {
+                writer.write(rows)?;
+                let sizes = rows.columns().iter().map(|column| column.to_data().get_slice_memory_size());
+                let bytes: usize = sizes.sum::<Result<_, _>>()?;
+                *long += if bytes > LONG_ROW_BYTES * rows.num_rows() { bytes } else { 0 };
+                if *long >= LONG_ROWS_BYTES_MAX {
+                    writer.flush()?;
+                }
+                *long = if writer.in_progress_rows() == 0 { 0 } else { *long };
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns how many columns its finished row groups have together.
+    pub(super) fn column_chunks(&self) -> usize {
+        match self {
+            Writer::Wide(writer) => writer.column_chunks(),
+            Writer::Narrow(writer, _) => {
+                writer.flushed_row_groups().iter().map(|group| group.columns().len()).sum()
+            }
+        }
+    }
+
+    /// Estimates its memory while it ends the present row group, without the finished bytes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Writer::Wide(writer) => writer.memory_bytes(),
+            Writer::Narrow(writer, _) => 2 * writer.memory_size() + self.column_chunks() * COLUMN_CHUNK_BYTES,
+        }
+    }
+
+    /// Estimates what the writers of the columns take besides that.
+    pub(super) fn overhead_bytes(schema: &Schema) -> usize {
+        leaves_in(schema).min(NARROW_COLUMNS_MAX) * COLUMN_WRITER_BYTES
+    }
+
+    pub(super) fn end_group(&mut self) -> Result<(), ParquetError> {
+        match self {
+            Writer::Wide(writer) => writer.end_group(),
+            Writer::Narrow(writer, _) => writer.flush(),
+        }
+    }
+
+    /// Returns the finished bytes that nobody has taken yet.
+    pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
+        match self {
+            Writer::Wide(writer) => writer.bytes_mut(),
+            Writer::Narrow(writer, _) => writer.inner_mut(),
+        }
+    }
+
+    pub(super) fn finish(&mut self) -> Result<ParquetMetaData, ParquetError> {
+        match self {
+            Writer::Wide(writer) => writer.finish(),
+            Writer::Narrow(writer, _) => writer.finish(),
+        }
+    }
+}

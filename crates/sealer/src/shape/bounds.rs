@@ -1,0 +1,124 @@
+//! The bounds of rule 2 on what one record can make. A list beyond them stays in its row as JSON.
+//!
+//! Each item of a list takes a cell in every column of that list, also where it has no value. So a few kilobytes can make
+//! millions of cells.
+
+use std::collections::HashMap;
+
+use crate::shape::document::{is_void, text_of};
+use crate::shape::kind::Kind;
+use crate::shape::names::is_data;
+use crate::shape::tree::{DEPTH_MAX, FIELDS_MAX, LEAVES_MAX, Node};
+use crate::values::json::{Bounds, Json};
+
+/// The most values of a record that are read one by one.
+pub(super) const VALUES_MAX: Bounds = Bounds { in_lists: 1 << 19, in_objects: 1 << 16, at_top: 1 << 17 };
+
+/// No record up to this size has so many values.
+pub(super) const FEW_VALUES_BYTES: usize = 256 << 10;
+
+/// The most cells in the lists of a record.
+pub(super) const CELLS_MAX: usize = 1 << 20;
+
+/// The columns that a value has, or may get, and how many items its lists have.
+#[derive(Default)]
+struct Sketch<'k> {
+    /// It is a column with values already, so nothing within it gets one.
+    is_leaf: bool,
+    items: usize,
+    element: Option<Box<Sketch<'k>>>,
+    fields: HashMap<&'k str, Sketch<'k>>,
+}
+
+/// Leaves the lists of a record unbuilt whose cells would pass [`CELLS_MAX`], in their order.
+pub(super) fn leave_out_long_lists(root: &Node, record: &mut Json<'_>) {
+    if matches!(record, Json::Map(_)) && items_in(record) * LEAVES_MAX > CELLS_MAX {
+        let mut cells_left = CELLS_MAX;
+        leave_out(Some(root), record, &mut cells_left);
+    }
+}
+
+fn items_in(value: &Json<'_>) -> usize {
+    match value {
+        Json::List(items) => items.len() + items.iter().map(items_in).sum::<usize>(),
+        Json::Map(entries) => entries.iter().map(|(_, item)| items_in(item)).sum(),
+        _ => 0,
+    }
+}
+
+fn leave_out(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut usize) {
+    let may_be = |kind| column.is_none_or(|column| column.kind == kind);
+    match value {
+        Json::Map(entries) if may_be(Kind::Struct) => {
+            let fields = column.iter().flat_map(|column| &column.fields);
+            let fields: HashMap<&str, &Node> = fields.map(|field| (field.key.as_str(), field)).collect();
+            for (key, item) in entries {
+                leave_out(fields.get(&**key).copied(), item, cells_left);
+            }
+        }
+        Json::List(_) if may_be(Kind::List) && !is_void(value) => {
+            let (mut sketch, mut new_left) =
+                (column.map(Sketch::of).unwrap_or_default(), DEPTH_MAX * LEAVES_MAX);
+            sketch.add(value, DEPTH_MAX, &mut new_left);
+            let cells = if new_left == 0 { items_in(value) * LEAVES_MAX } else { sketch.cells() };
+            match cells_left.checked_sub(cells) {
+                Some(less) => *cells_left = less,
+                None => *value = Json::Unbuilt(text_of(value).into()),
+            }
+        }
+        _ => {}
+    }
+}
+
+impl<'k> Sketch<'k> {
+    fn of(column: &'k Node) -> Sketch<'k> {
+        let fields = column.fields.iter().map(|field| (field.key.as_str(), Sketch::of(field)));
+        match column.kind {
+            Kind::List => {
+                Sketch { element: fields.map(|(_, items)| Box::new(items)).next(), ..Sketch::default() }
+            }
+            Kind::Struct => Sketch { fields: fields.collect(), ..Sketch::default() },
+            _ => Sketch { is_leaf: true, ..Sketch::default() },
+        }
+    }
+
+    /// `new_left` counts the columns that it may still add, which bounds its own memory.
+    fn add(&mut self, value: &'k Json<'_>, depth_left: usize, new_left: &mut usize) {
+        let Some(depth_left) = depth_left.checked_sub(1).filter(|_| !self.is_leaf) else { return };
+        match value {
+            Json::List(items) => {
+                self.items += items.len();
+                let element = self.element.get_or_insert_default();
+                for item in items {
+                    element.add(item, depth_left, new_left);
+                }
+            }
+            Json::Map(entries) => {
+                for (key, item) in entries {
+                    let is_new = !self.fields.contains_key(&**key);
+                    if is_new
+                        && (*new_left == 0
+                            || self.fields.len() >= FIELDS_MAX
+                            || is_void(item)
+                            || is_data(key))
+                    {
+                        continue;
+                    }
+                    *new_left -= usize::from(is_new);
+                    self.fields.entry(key).or_default().add(item, depth_left, new_left);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns how many cells each of its values takes. An inner list takes one, besides those of its items.
+    fn width(&self) -> usize {
+        self.fields.values().map(Sketch::width).sum::<usize>().clamp(1, LEAVES_MAX)
+    }
+
+    fn cells(&self) -> usize {
+        let own = self.element.as_ref().map_or(0, |element| self.items * element.width() + element.cells());
+        own + self.fields.values().map(Sketch::cells).sum::<usize>()
+    }
+}
