@@ -84,7 +84,7 @@ groups:
         labels: {severity: page}
         annotations: {code: table_failing, summary: "The rows of {{ with $labels.stream }}the stream {{ . }}{{ else }}a dataset{{ end }} on {{ $labels.instance }} cannot be queried"}
       - alert: LogholdTablePaused
-        expr: loghold_stream_condition{code="table_paused"} > 0
+        expr: loghold_stream_condition{code="table_paused"} > 0 or on (job, instance) loghold_condition{code="table_paused"} > 0
         for: 1m
         labels: {severity: page}
         annotations: {code: table_paused, summary: "The table of the stream {{ $labels.stream }} on {{ $labels.instance }} is paused, because the daemon ended twice during its work"}

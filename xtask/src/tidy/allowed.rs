@@ -132,6 +132,36 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the running verifications, whose waits end when the hold is closed",
     },
     Allowed {
+        file: "crates/budget/src/room.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the count of those who wait for memory, and how long a request may wait",
+    },
+    Allowed {
+        file: "crates/host/src/memory.rs",
+        kinds: &[Files],
+        reason: "the limits of the cgroup, which the system shows as files",
+    },
+    Allowed {
+        file: "crates/host/src/private.rs",
+        kinds: &[Files],
+        reason: "the mode of a directory, which no simulation has",
+    },
+    Allowed {
+        file: "crates/http-server/src/places.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "a task for each connection, and since when it has been silent",
+    },
+    Allowed {
+        file: "crates/sealer/src/files/pages.rs",
+        kinds: &[Locks],
+        reason: "one decompressor for all columns of a file; Parquet's readers have to be `Send`",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/deaths.rs",
+        kinds: &[Locks],
+        reason: "the jobs of one table, which run on several threads",
+    },
+    Allowed {
         file: "crates/http-server/src/idle.rs",
         kinds: &[Clocks, Locks],
         reason: "the deadline of a connection, which is on the runtime's clock, and which hyper sets through a clone",

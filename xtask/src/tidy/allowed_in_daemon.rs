@@ -41,11 +41,6 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "looks for disks that come and go; a mount may hang",
     },
     Allowed {
-        file: "crates/loghold/src/server/budget.rs",
-        kinds: &[Clocks],
-        reason: "how long a request waits for memory",
-    },
-    Allowed {
         file: "crates/loghold/src/server/daemon.rs",
         kinds: &[Locks, Clocks],
         reason: "the parts that a reload replaces, and how often their health is asked",
@@ -369,5 +364,30 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/streams/src/task.rs",
         kinds: &[Spawns],
         reason: "a task that ends with its owner",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/http/overview.rs",
+        kinds: &[Clocks],
+        reason: "the pause between two overviews for a reader of some streams",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/keys.rs",
+        kinds: &[Locks],
+        reason: "the rights of keys, which a reload replaces",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/patience.rs",
+        kinds: &[Clocks],
+        reason: "the deadlines of an upload, which are on the runtime's clock",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/refusals.rs",
+        kinds: &[Locks],
+        reason: "the counts of refused appends, which all connections add to",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/rights.rs",
+        kinds: &[Locks],
+        reason: "the rights of a daemon without tokens, which are made once",
     },
 ];

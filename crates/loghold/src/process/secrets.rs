@@ -27,13 +27,28 @@ pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
         // A password that is not encoded may have a slash, so only what looks like a port ends the search for one.
         let is_port = |text: &str| text.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
         match word.rsplit_once('@').and_then(|(user, _)| Some((user.len(), user.split_once(':')?))) {
+            // Advice shows this pair as an example.
+            Some((_, ("user", "password"))) => format!("{text}://{part}"),
             Some((len, (user, password))) if !user.contains(['/', '[']) && !is_port(password) => {
                 format!("{text}://{user}:***{}", part.split_at(len).1)
             }
             _ => format!("{text}://{part}"),
         }
     });
-    text.into()
+    let ends_word = |letter: char| letter.is_whitespace() || ['"', '\'', '`'].contains(&letter);
+    text.split_inclusive(ends_word).map(without_password_of_mistyped_url).collect::<String>().into()
+}
+
+/// Hides the password in a word such as `ann:secret@host` or `http:/ann:secret@host`.
+fn without_password_of_mistyped_url(word: &str) -> Cow<'_, str> {
+    let hidden = word.rsplit_once('@').filter(|_| !word.contains("://")).and_then(|(before, host)| {
+        let start = before.find(":/").map_or(0, |at| at + 2);
+        let (scheme, pair) = before.split_at(start);
+        let (user, _) =
+            pair.split_once(':').filter(|(user, _)| !user.is_empty() && !user.contains(['/', '[']))?;
+        Some(format!("{scheme}{user}:***@{host}"))
+    });
+    hidden.map_or(word.into(), Cow::Owned)
 }
 
 #[cfg(test)]
@@ -44,6 +59,8 @@ mod tests {
     fn a_message_keeps_all_but_its_passwords() {
         let message = "'s3://ann:a/b@c@host/p' and http://host:80/a@b: ask ann@example.com";
         assert_eq!(without_passwords(message), message.replace("a/b@c", "***"));
+        let mistyped = r#"'ann:secret@host:1' s3:/ann:secret@b {"to":"ann@example.com"}"#;
+        assert_eq!(without_passwords(mistyped), mistyped.replace("secret", "***"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use streams::Streams;
 use crate::process::exit::{Failure, Outcome};
 use crate::process::input::{read_text, shown};
 use crate::server::named::BUCKET;
-use crate::server::rights::{Rights, Scope};
+use crate::server::rights::{Rights, Scope, has_rights_in};
 
 /// A longer file cannot be a file of keys or tokens.
 pub(super) const FILE_BYTES_MAX: usize = 1 << 20;
@@ -86,7 +86,7 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
     const NO_PAIR: &str = "has a line that is not ACCESS_KEY:SECRET, or none that is";
     let lines =
         (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let mut all = Vec::new();
+    let mut all: Vec<Line> = Vec::new();
     for (number, line) in lines {
         let (key, rest) = line.split_once(':').map(|(key, rest)| (key.trim(), rest.trim())).ok_or(NO_PAIR)?;
         let begins_rights = |at: &usize| {
@@ -98,6 +98,10 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
         if key.is_empty() || secret.is_empty() {
             return Err(NO_PAIR.to_owned());
         }
+        let is_like_rights = |word: &str| word.ends_with('*') || word.trim_end_matches('=').contains('=');
+        if has_rights_in(secret) || secret.split_whitespace().skip(1).any(is_like_rights) {
+            return Err(format!("has rights in line {number} that are not a blank and then name= or read="));
+        }
         if words
             .split_whitespace()
             .any(|word| !word.starts_with("name=") && word.split('=').next() != Some("read"))
@@ -107,6 +111,9 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
             ));
         }
         let rights = Rights::parse(words).map_err(|what| format!("{what}, in line {number}"))?;
+        if all.iter().any(|known| known.key == key && known.rights != rights) {
+            return Err(format!("has the key of line {number} twice, with different rights"));
+        }
         all.push(Line { key: key.to_owned(), secret: secret.to_owned(), rights });
     }
     if all.is_empty() { Err(NO_PAIR.to_owned()) } else { Ok(all) }
@@ -126,6 +133,13 @@ mod tests {
         for text in
             ["", "# none\n", "one", "one:\n", ":secret", "one:a\ntwo", "a:b append=c", "a:b name=c raed=d"]
         {
+            assert!(parse(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_limit_never_gives_a_key_without_one() {
+        for text in ["k:s reed=a", "k:s Read=a", "k:s read a*", "k:s a*", "k:s,read=a", "k:s read=a\nk:s"] {
             assert!(parse(text).is_err(), "{text:?}");
         }
     }

@@ -15,9 +15,10 @@ pub(super) const FIRST_BYTES: usize = 16 << 10;
 /// How long the bytes of a request may take in all.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
-/// While others wait for memory, a request that has some must bring so many bytes in this time.
-const STEP_BYTES: usize = 32 << 10;
-const STEP_TIME: Duration = Duration::from_secs(1);
+/// While others wait for memory, a request that has some must bring so many bytes in this time. A busy client, or
+/// one that has lost a packet, may well pause for a second.
+const STEP_BYTES: usize = 96 << 10;
+const STEP_TIME: Duration = Duration::from_secs(3);
 
 /// Returns the patience for responses that may hold memory of these rooms.
 pub(super) fn while_nobody_waits<const N: usize>(rooms: [&Room; N]) -> Patience {
@@ -91,7 +92,7 @@ mod tests {
         tokio::spawn(async move { while own.grow(&mut Share::default(), usize::MAX).await.is_err() {} });
         assert_eq!(
             [lasts(Some(&room), 1000).await, lasts(Some(&room), 10_000).await, lasts(None, 1).await],
-            [1, 60, 60]
+            [3, 60, 60]
         );
     }
 }

@@ -129,6 +129,14 @@ impl Rights {
     }
 }
 
+/// Returns whether a secret has words of rights in it. Then a blank or the secret itself is missing on its line, and what
+/// was meant as a limit would open everything.
+pub(super) fn has_rights_in(secret: &str) -> bool {
+    // Base64 may end with one of these words by chance.
+    let secret = secret.trim_end_matches('=');
+    ["name=", "read=", "append=", "administer="].iter().any(|word| secret.contains(word))
+}
+
 fn matches(pattern: &str, name: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));

@@ -9,7 +9,7 @@ use http_server::header;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use sha2::{Digest, Sha256};
 
-use crate::server::rights::Rights;
+use crate::server::rights::{Rights, has_rights_in};
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -34,6 +34,9 @@ impl Tokens {
                 return Err(format!(
                     "has no token in line {number}: {TOKEN_BYTES_MIN} letters and digits or more"
                 ));
+            }
+            if has_rights_in(token) {
+                return Err(format!("has rights in line {number} without a token and a blank before them"));
             }
             let rights = Rights::parse(rest).map_err(|what| format!("{what}, in line {number}"))?;
             let digest: [u8; 32] = Sha256::digest(token).into();
@@ -107,6 +110,10 @@ mod tests {
         assert_eq!(allowed("Bearer dddddddddddddddd"), Some([true; 3]));
         assert_eq!(allowed("Bearer append"), None);
         assert!(Tokens::parse("#aaaaaaaaaaaaaaaa\n").is_ok(), "a single word is a token");
+        assert!(Tokens::parse("aaaaaaaaaaaaaaaaread=").is_ok(), "this is Base64");
+        for wrong in ["append=orders*,refunds", " name=sales-department read=a", "aaaaaaaaaaaaaaaa,read=a"] {
+            assert!(Tokens::parse(wrong).is_err(), "{wrong}");
+        }
         for wrong in ["", "short", "aaaaaaaaaaaaaaaa write", "aaaaaaaaaaaaaaaa\naaaaaaaaaaaaaaaa read"] {
             assert!(Tokens::parse(wrong).is_err(), "{wrong}");
         }
