@@ -84,9 +84,9 @@ class Daemon:
 
 
 @contextlib.contextmanager
-def daemon(binary: str, *more: str) -> Iterator[Daemon]:
+def daemon(binary: str, *more: str, kafka: str = "off") -> Iterator[Daemon]:
     api, engines = free_port(), free_port()
-    words = [binary, "-q", "serve", "--kafka", "off", "--http", str(api), "--s3", str(engines), *more]
+    words = [binary, "-q", "serve", "--kafka", kafka, "--http", str(api), "--s3", str(engines), *more]
     with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, running([*words, home], api) as pid:
         yield Daemon(pid, http.client.HTTPConnection("127.0.0.1", api), engines)
 

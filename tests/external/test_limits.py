@@ -15,6 +15,7 @@ import pytest
 
 from hold import until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from test_away import mounted
 from test_named_streams import column, sealed, send, troubles
 
 FIXTURES = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures"
@@ -109,6 +110,41 @@ def test_a_table_is_paused_after_two_deaths_and_can_be_resumed(idle: Daemon) -> 
     idle.run("stream", "resume", "heavy")
     sealed(idle)
     assert "table_paused" not in troubles(idle) and len(column(idle, "default.heavy", "c1")) == 1001
+
+
+def test_the_budget_changes_no_byte_of_a_table(idle: Daemon) -> None:
+    idle.serve()
+    for body in (wide(150), sections(3000), b'{"c1":"late"}'):
+        idle.post("wide", body)
+    idle.kill()
+    shutil.move(idle.place / "data", idle.place / "unsealed")
+    files = []
+    for memory in ("256MiB", "8GiB"):
+        shutil.copytree(idle.place / "unsealed", idle.place / "data", ignore=shutil.ignore_patterns("hold"))
+        idle.serve("--memory", memory, *AT_ONCE)
+        sealed(idle)
+        idle.kill()
+        files.append([path.read_bytes() for path in sorted((idle.place / "data/store").rglob("*.parquet"))])
+        shutil.rmtree(idle.place / "data")
+    assert files[0] and files[0] == files[1]
+
+
+def test_a_stream_can_be_removed_after_a_start_with_no_byte_free(idle: Daemon) -> None:
+    (idle.place / "data").mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=64m", "tmpfs", str(idle.place / "data")):
+        try:
+            idle.serve(*AT_ONCE)
+            idle.post("noise", json.dumps({"text": random.Random(1).randbytes(4 << 20).hex()}).encode())
+            sealed(idle)
+            idle.kill()
+            with contextlib.suppress(OSError), open(idle.place / "data/filler", "wb", buffering=0) as filler:
+                while True:
+                    filler.write(bytes(4096))
+            idle.serve(*AT_ONCE)
+            idle.ask("/v1/streams/noise", method="DELETE")
+            assert shutil.disk_usage(idle.place / "data").free > 8 << 20
+        finally:
+            idle.kill()
 
 
 @pytest.mark.parametrize("begun", BEGUN)

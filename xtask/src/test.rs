@@ -150,6 +150,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/relay.py",
         "bench/year.py",
         "bench/kafka.py",
+        "bench/memory.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",

@@ -265,8 +265,11 @@ pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
 }
 
 pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
-    let too_little = || format!("the daemon needs {} at least", show_bytes(Budget::BYTES_MIN));
-    Some(parse_bytes(text)?).filter(|bytes| *bytes >= Budget::BYTES_MIN).ok_or_else(too_little)
+    let (bytes, least) = (parse_bytes(text)?, show_bytes(Budget::BYTES_MIN));
+    if bytes < Budget::BYTES_MIN {
+        return Err(format!("that is {}, and the daemon needs {least} at least", show_bytes(bytes)));
+    }
+    Ok(bytes)
 }
 
 /// A bucket: what engines call it, and where it is.

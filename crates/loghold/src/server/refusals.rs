@@ -68,6 +68,11 @@ impl Refusals {
         Some(if stream.is_empty() { known.to_string() } else { format!("{stream}: {known}") })
     }
 
+    /// Forgets those of a stream that was removed, because another one may get its name.
+    pub(super) fn forget(&self, stream: &str) {
+        locked(&self.0).retain(|kind, _| kind.stream != stream);
+    }
+
     pub(super) fn counts(&self) -> Vec<(Kind, u64)> {
         locked(&self.0).iter().map(|(kind, known)| (kind.clone(), known.count)).collect()
     }

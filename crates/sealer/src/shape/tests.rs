@@ -232,6 +232,27 @@ fn a_list_of_too_many_objects_stays_json() {
 }
 
 #[test]
+fn the_lists_of_a_record_share_a_bound_on_their_cells() {
+    // Each item takes a cell in all 64 columns, although it has only one key.
+    let list = |items: usize| {
+        let item = |place: u8| {
+            format!(r#"{{"{}{}":1}}"#, char::from(b'a' + place / 8), char::from(b'a' + place % 8))
+        };
+        format!("[{}]", (0..64).cycle().take(items).map(item).collect::<Vec<_>>().join(","))
+    };
+    let is_json = |record: &str| {
+        let (shape, rows) = table(&[record]);
+        assert_eq!(canonical(&rebuilt(&shape, &rows)[0]), canonical(record));
+        ["xs", "ys"].map(|name| types(&shape).split(' ').any(|column| column == format!("{name}:json")))
+    };
+    let (most, half) = ((1 << 20) / 64, (1 << 19) / 64);
+    assert_eq!(is_json(&format!(r#"{{"xs":{}}}"#, list(most))), [false, false]);
+    assert_eq!(is_json(&format!(r#"{{"xs":{}}}"#, list(most + 1))), [true, false]);
+    assert_eq!(is_json(&format!(r#"{{"xs":{},"ys":{}}}"#, list(half), list(half))), [false, false]);
+    assert_eq!(is_json(&format!(r#"{{"xs":{},"ys":{}}}"#, list(half), list(half + 1))), [false, true]);
+}
+
+#[test]
 fn the_items_of_lists_fill_a_batch_long_before_their_bytes_do() {
     let digits = vec!["1"; 500].join(",");
     let record = format!(r#"{{"flat":[{digits}],"deep":[[{digits}]]}}"#);

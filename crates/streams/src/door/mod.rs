@@ -15,6 +15,7 @@ use futures_util::FutureExt;
 
 use crate::error::{Answer, Error, blocking};
 use crate::registry::Streams;
+use crate::site::claim::Tenure;
 use crate::stream::Stream;
 
 /// Something that a caller wants done to a stream.
@@ -59,8 +60,8 @@ pub struct Needs {
     room: Option<usize>,
     /// It writes to the store, so the store is asked who has the namespace. For other changes its last answer counts.
     asks_store: bool,
-    /// It is also for a stream that a later one has superseded.
-    takes_superseded: bool,
+    /// It removes its stream. So it is also for one that a later stream has superseded, and works on a full disk.
+    removes_stream: bool,
 }
 
 /// The permission for one change.
@@ -127,7 +128,7 @@ impl Streams {
             To::Stream(stream) => Some(stream.clone()),
             To::All => None,
         };
-        if let Some(named) = stream.as_ref().and_then(Stream::named).filter(|_| !needs.takes_superseded) {
+        if let Some(named) = stream.as_ref().and_then(Stream::named).filter(|_| !needs.removes_stream) {
             named.expect_not_superseded()?;
         }
         // A change that asks the store has no numbers.
@@ -146,7 +147,8 @@ impl Streams {
             return Ok(());
         }
         let site = Arc::clone(self.open_site()?);
-        Box::pin(blocking(move || site.tenure.expect_own())).await
+        let ask = if needs.removes_stream { Tenure::expect_unchallenged } else { Tenure::expect_own };
+        Box::pin(blocking(move || ask(&site.tenure))).await
     }
 }
 

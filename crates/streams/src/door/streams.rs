@@ -66,7 +66,7 @@ impl Change for Remove {
     type Done = ();
 
     fn needs(&self) -> Needs {
-        Needs { asks_store: true, takes_superseded: true, ..Needs::default() }
+        Needs { asks_store: true, removes_stream: true, ..Needs::default() }
     }
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {

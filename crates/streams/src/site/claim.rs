@@ -76,6 +76,20 @@ impl Tenure {
         read(&self.store, &self.namespace, number + 1)?.map_or(Ok(()), |other| Err(self.lose(&other)))
     }
 
+    /// Like [`Tenure::expect_own`], for a change that makes room. If a full disk keeps the claim from being written, it is
+    /// enough that nobody else has written it.
+    pub(crate) fn expect_unchallenged(&self) -> Result<(), Error> {
+        match self.expect_own() {
+            Err(error) if self.number.get().is_none() && !matches!(error, Error::Claimed(_)) => {
+                let (before, identity) = locked(&self.before).clone();
+                let next = read(&self.store, &self.namespace, before.number + 1)?;
+                let other = next.filter(|next| Some(&next.owner) != identity.claiming.as_ref());
+                other.map_or(Ok(()), |other| Err(self.lose(&other)))
+            }
+            asked => asked,
+        }
+    }
+
     /// Like [`Tenure::expect_own`], by the last answer. It waits for nothing.
     pub(crate) fn expect_not_lost(&self) -> Result<(), Error> {
         self.lost_to.get().map_or(Ok(()), |taken| Err(Error::Claimed(taken.clone())))

@@ -83,7 +83,7 @@ pub(super) fn is_on(switch: Option<&Switch>) -> bool {
 }
 
 /// The name of a switch alone turns it on.
-fn switch(text: &str) -> Result<bool, &'static str> {
+pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "" | "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),

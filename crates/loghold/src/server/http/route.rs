@@ -22,6 +22,7 @@ use crate::server::http::body::expect_empty;
 use crate::server::http::call::{Call, Client, allows, blocking};
 use crate::server::http::given::{Given, not_utf8};
 use crate::server::http::headers::{IDEMPOTENCY_KEY, expect_none, expect_unconditional};
+use crate::server::http::parameters::switch;
 use crate::server::http::reply::{Problem, Reply};
 use crate::server::refusals::Sender;
 use crate::server::rights::{Rights, Scope};
@@ -166,13 +167,17 @@ impl Route {
             return self.try_answer(api, caller, head, body).unwrap_or_else(refusal);
         }
         let (route, said) = (Arc::clone(self), format!("{} {}", head.method, head.uri));
+        let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        let is_dry_run = query.any(|(name, value)| name == "dry-run" && switch(&value) == Ok(true));
         // In a task of its own, so that the line is written even if the client goes away.
         let answer = tokio::spawn(async move {
             let (notes, sender) = (api.daemon.notes(), caller.1.clone());
             let answer = route.try_answer(api, caller, head, body).unwrap_or_else(refusal).await;
-            let outcome = answer
-                .as_ref()
-                .map_or_else(|problem| format!("refused ({})", problem.code), |_| "done".to_owned());
+            let outcome = match &answer {
+                Err(problem) => format!("refused ({})", problem.code),
+                Ok(_) if is_dry_run => "only tried".to_owned(),
+                Ok(_) => "done".to_owned(),
+            };
             notes.tell(&format!("{said}: {outcome}, asked by {sender}"));
             answer
         });

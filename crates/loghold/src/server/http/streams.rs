@@ -247,6 +247,7 @@ pub(super) async fn resume(call: Call, _: Nothing) -> Result<Json<Resumed>, Prob
 
 pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
     call.api.streams().change(To::Name(name_in(&call)), Remove).await?;
+    call.api.daemon.refusals.forget(name_in(&call));
     Ok(Json(Removed { removed: name_in(&call).to_owned() }))
 }
 

@@ -75,13 +75,17 @@ impl Caller {
         refusal
     }
 
-    /// Counts a refusal of records.
+    /// Counts a refusal of records. A cause that HTTP has too gets the same name there and here.
     pub(super) fn count_refused(&self, topic: &str, refusal: &Refusal) {
-        let _printed_when_told = self.broker.daemon.note_refused(
-            topic,
-            &self.sender,
-            (&format!("{:?}", refusal.code), &refusal.why),
-        );
+        let reason = match refusal.code {
+            Code::TopicAuthorizationFailed => "no_scope".to_owned(),
+            Code::MessageTooLarge => "too_large".to_owned(),
+            Code::KafkaStorageError => "busy".to_owned(),
+            Code::UnknownTopicOrPartition => "no_stream".to_owned(),
+            code => format!("{code:?}"),
+        };
+        let _printed_when_told =
+            self.broker.daemon.note_refused(topic, &self.sender, (&reason, &refusal.why));
     }
 
     /// Leaves a line in the daemon's output for something that the caller has removed, even with `--quiet`.

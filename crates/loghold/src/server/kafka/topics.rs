@@ -135,6 +135,7 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
                 .change(To::Name(&name), Remove)
                 .await
                 .map_err(|error| caller.told(refusal(error)))?;
+            caller.broker.daemon.refusals.forget(&name);
             caller.tell_removed(&format!("the stream {name} with its table"));
             Ok(())
         };
