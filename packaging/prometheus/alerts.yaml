@@ -138,6 +138,16 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations: {code: namespace_lost, summary: "Another daemon has taken the streams of {{ $labels.instance }} over"}
+      - alert: LogholdJournalBehind
+        expr: loghold_condition{code="journal_behind"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: journal_behind, summary: "The changes of {{ $labels.instance }} do not reach the bucket"}
+      - alert: LogholdJournalGrows
+        expr: loghold_condition{code="journal_grows"} > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations: {code: journal_grows, summary: "{{ $labels.instance }} cannot remove old objects from its journal"}
       - alert: LogholdConsumerStuck
         expr: loghold_stream_condition{code="consumer_stuck"} > 0 or on (job, instance) loghold_condition{code="consumer_stuck"} > 0
         for: 15m

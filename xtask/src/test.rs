@@ -151,6 +151,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/year.py",
         "bench/kafka.py",
         "bench/memory.py",
+        "bench/journal.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",

@@ -42,6 +42,7 @@ const NAMES_MAX: usize = 10_000_000;
 pub(crate) struct RemotePlace {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
+    answer_max: Duration,
     /// Runs the requests, while the calling thread waits.
     runtime: Background,
 }
@@ -78,7 +79,8 @@ impl RemotePlace {
             connector: Trust::read(&reach.ca_files).map_err(|reason| wrong(&reason))?,
         };
         let store = Settings::from_environment().open(url.scheme(), bucket, access);
-        RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)
+        let place = RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)?;
+        Ok(RemotePlace { answer_max: reach.answer_max.unwrap_or(ANSWER_MAX), ..place })
     }
 
     /// Returns the place below the path of a URL, with a client that is already open.
@@ -87,7 +89,12 @@ impl RemotePlace {
             .map_err(|_| Error::plan("store", format!("{url}: the prefix is no plain path")))?;
         let failed =
             |error| Error::Store { what: format!("starting a runtime: {error}"), is_transient: false };
-        Ok(RemotePlace { store, prefix, runtime: Background::shared().map_err(failed)? })
+        Ok(RemotePlace {
+            store,
+            prefix,
+            answer_max: ANSWER_MAX,
+            runtime: Background::shared().map_err(failed)?,
+        })
     }
 
     fn list_after(&self, directory: &str, after: &str) -> Result<Vec<Dated>, Error> {
@@ -99,7 +106,7 @@ impl RemotePlace {
             } else {
                 self.store.list_with_offset(Some(&directory), &directory.clone().join(after))
             };
-            while let Some(object) = bounded(0, found.try_next()).await? {
+            while let Some(object) = self.bounded(0, found.try_next()).await? {
                 let parts = object.location.prefix_match(&directory);
                 let mut parts = parts.into_iter().flatten();
                 if let (Some(name), None) = (parts.next(), parts.next()) {
@@ -149,7 +156,7 @@ impl RemotePlace {
         let directory = self.path(directory);
         self.ask(async || {
             let mut found = self.store.list_with_offset(Some(&directory), &directory.clone().join(before));
-            while let Some(object) = bounded(0, found.try_next()).await? {
+            while let Some(object) = self.bounded(0, found.try_next()).await? {
                 if object.location >= path {
                     return Ok(object.location == path);
                 }
@@ -174,7 +181,9 @@ impl RemotePlace {
         let path = self.path(directory);
         let list = async || {
             let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
-            while let Some(object) = bounded(0, found.try_next()).await?.filter(|_| names.len() < NAMES_MAX) {
+            while let Some(object) =
+                self.bounded(0, found.try_next()).await?.filter(|_| names.len() < NAMES_MAX)
+            {
                 names.push(object.location);
             }
             Ok(names)
@@ -183,7 +192,7 @@ impl RemotePlace {
         let remove = async || {
             let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
             loop {
-                match bounded(0, removed.try_next()).await {
+                match self.bounded(0, removed.try_next()).await {
                     Ok(None) => return Ok(()),
                     // The next listing shows whether it is gone.
                     Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => {}
@@ -195,6 +204,19 @@ impl RemotePlace {
         Ok(!names.is_empty())
     }
 
+    /// Waits for the response to a request that transfers this many bytes, for a limited time.
+    async fn bounded<T>(
+        &self,
+        bytes: u64,
+        answer: impl Future<Output = object_store::Result<T>>,
+    ) -> object_store::Result<T> {
+        let time = self.answer_max.saturating_add(Duration::from_secs(bytes / BYTES_PER_SECOND_MIN));
+        tokio::time::timeout(time, answer).await.unwrap_or_else(|_| {
+            let source = Box::new(Away("nothing came in time".to_owned()));
+            Err(object_store::Error::Generic { store: "bucket", source })
+        })
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
@@ -203,7 +225,7 @@ impl RemotePlace {
 impl Place for RemotePlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = self.path(name);
-        let put = || bounded(bytes.len() as u64, self.store.put(&path, PutPayload::from(bytes.clone())));
+        let put = || self.bounded(bytes.len() as u64, self.store.put(&path, PutPayload::from(bytes.clone())));
         self.ask(put).map(drop).map_err(|error| failed("write", name, &error))
     }
 
@@ -211,7 +233,7 @@ impl Place for RemotePlace {
         let (path, mut cuts, mut conflicts) = (self.path(name), 0, 0);
         loop {
             let put = self.store.put_opts(&path, PutPayload::from(bytes.clone()), PutMode::Create.into());
-            let Err(error) = self.runtime.block_on(bounded(bytes.len() as u64, put)) else {
+            let Err(error) = self.runtime.block_on(self.bounded(bytes.len() as u64, put)) else {
                 return Ok(Created::Now);
             };
             match Answer::of(&error) {
@@ -236,12 +258,12 @@ impl Place for RemotePlace {
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
         let read = async || {
-            let found = bounded(0, self.store.get(&path)).await?;
+            let found = self.bounded(0, self.store.get(&path)).await?;
             let len = found.meta.size;
             if len > bytes_max {
                 return Ok(Err(len));
             }
-            bounded(len, found.bytes()).await.map(Ok)
+            self.bounded(len, found.bytes()).await.map(Ok)
         };
         match self.ask(read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
@@ -256,7 +278,7 @@ impl Place for RemotePlace {
             return Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some());
         }
         let path = self.path(name);
-        let found = match self.ask(|| bounded(0, self.store.get(&path))) {
+        let found = match self.ask(|| self.bounded(0, self.store.get(&path))) {
             Ok(found) if found.meta.size > bytes_max => {
                 return Err(Error::damaged(
                     name,
@@ -269,7 +291,7 @@ impl Place for RemotePlace {
         let mut pieces = found.into_stream();
         let cut =
             |error| Error::Store { what: format!("read {name}: {}", Reason::of(&error)), is_transient: true };
-        while let Some(piece) = self.runtime.block_on(bounded(0, pieces.try_next())).map_err(cut)? {
+        while let Some(piece) = self.runtime.block_on(self.bounded(0, pieces.try_next())).map_err(cut)? {
             take(&piece);
         }
         Ok(true)
@@ -278,7 +300,7 @@ impl Place for RemotePlace {
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
         let len = part.end.saturating_sub(part.start);
-        match self.ask(|| bounded(len, self.store.get_range(&path, part.clone()))) {
+        match self.ask(|| self.bounded(len, self.store.get_range(&path, part.clone()))) {
             Ok(bytes) if bytes.len() as u64 == len => Ok(Some(bytes)),
             Ok(_) => Err(Error::damaged(name, "it is shorter than it was")),
             Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
@@ -295,13 +317,13 @@ impl Place for RemotePlace {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        self.ask(|| bounded(0, self.store.delete(&path)))
+        self.ask(|| self.bounded(0, self.store.delete(&path)))
             .or_else(|error| self.expect_absent(("remove", name), &error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let path = self.path(directory);
-        let listed = self.ask(|| bounded(0, self.store.list_with_delimiter(Some(&path))));
+        let listed = self.ask(|| self.bounded(0, self.store.list_with_delimiter(Some(&path))));
         let folders = listed.map_err(|error| failed("list", directory, &error))?.common_prefixes;
         let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort_unstable();
@@ -318,18 +340,6 @@ impl Place for RemotePlace {
         let what = format!("remove {directory}: the store still lists objects that it was told to remove");
         Err(Error::Store { what, is_transient: true })
     }
-}
-
-/// Waits for the response to a request that transfers this many bytes, for a limited time.
-async fn bounded<T>(
-    bytes: u64,
-    answer: impl Future<Output = object_store::Result<T>>,
-) -> object_store::Result<T> {
-    let time = ANSWER_MAX.saturating_add(Duration::from_secs(bytes / BYTES_PER_SECOND_MIN));
-    tokio::time::timeout(time, answer).await.unwrap_or_else(|_| {
-        let source = Box::new(Away("nothing came in time".to_owned()));
-        Err(object_store::Error::Generic { store: "bucket", source })
-    })
 }
 
 fn failed(what: &str, name: &str, error: &object_store::Error) -> Error {

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 use std::{io, thread};
 
 use bytes::Bytes;
@@ -50,6 +51,8 @@ pub struct Reach {
     pub endpoint: Option<String>,
     /// PEM files of certificate authorities to trust, in addition to those of the system.
     pub ca_files: Vec<PathBuf>,
+    /// How long a bucket may take for an answer, besides the time for its bytes. The default is two minutes.
+    pub answer_max: Option<Duration>,
 }
 
 /// The result of checking a store.
@@ -154,6 +157,16 @@ impl Store {
     pub fn below(&self, folder: &str) -> Store {
         let place = FolderPlace { whole: Arc::clone(&self.place), folder: folder.to_owned() };
         Store::of(&format!("{}/{folder}", self.url), Arc::new(place))
+    }
+
+    /// Returns the same store for a caller who would rather ask again than wait for longer than this. A store that was not
+    /// opened by its URL stays as it is.
+    ///
+    /// # Errors
+    /// Those of [`Store::open`].
+    pub fn with_patience(&self, answer_max: Duration) -> Result<Store, Error> {
+        let reach = self.reach.clone().map(|reach| Reach { answer_max: Some(answer_max), ..reach });
+        reach.map_or_else(|| Ok(self.clone()), |reach| Store::open_by(&self.url, &reach))
     }
 
     /// Reads the files of chunks from copies where there are some.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod check;
+pub(crate) mod cut;
 mod erasure;
 mod gaps;
 pub(crate) mod import;

@@ -391,7 +391,7 @@ impl Segments {
     pub(crate) fn bounds(&self) -> (u64, u64) {
         match self {
             Segments::Format1(one) => one.bounds(),
-            Segments::Format2(two) => two.bounds(),
+            Segments::Format2(two) => two.shown_bounds(),
         }
     }
 

@@ -82,7 +82,7 @@ impl Report {
 }
 
 impl Tail {
-    fn encode(&self) -> [u8; TAIL_BYTES] {
+    pub(crate) fn encode(&self) -> [u8; TAIL_BYTES] {
         with_crc(MAGIC, |bytes| self.put_into(bytes))
     }
 

@@ -41,6 +41,10 @@ pub enum Concern {
     ConsumerStuck,
     /// Another daemon has taken the namespace of the named streams over.
     NamespaceLost,
+    /// Changes do not reach the journal in the bucket.
+    JournalBehind,
+    /// The checkpoints of the journal fail, so that it only grows.
+    JournalGrows,
 }
 
 /// Something that needs a person.

@@ -8,6 +8,7 @@
 //! | [`Site`], [`Rules`], [`Setting`] | where the streams with a name are, and what holds for all and for one |
 //! | [`Output`] | the dataset that a plan makes of a stream: its snapshots, and its sealer |
 //! | [`Catalog`] | the tables of all streams and of all sealed stores, by name |
+//! | [`JournalSettings`], [`Standby`] | the copy of the logs in a bucket, and a daemon that waits to go on from it |
 //! | [`back_up`] | a copy of a directory whose daemon runs |
 //! | [`Error`] | why a call fails |
 
@@ -24,6 +25,7 @@ mod registry;
 mod site;
 mod stream;
 mod task;
+mod threads;
 
 pub use catalog::{Catalog, CatalogBucket, Namespace, path_in};
 pub use condition::{Concern, Condition};
@@ -46,9 +48,11 @@ pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
 pub use registry::Streams;
 pub use site::Site;
 pub use site::backup::{BackedUp, back_up};
-pub use site::claim::IfClaimed;
+pub use site::claim::{Ack, Door, IfClaimed, Owner};
 pub use site::copies::TableCopies;
 pub use site::identity::{Claimed, Identity};
+pub use site::journal::JournalSettings;
+pub use site::journal::standby::{Beginning, Sight, Standby};
 pub use site::name::{SEALER, expect_stream_name, parse_namespace, table_of};
 pub use site::rules::{Expire, Rules};
 pub use site::settings::{InForce, Setting, Shown, Source};

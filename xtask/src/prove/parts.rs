@@ -67,6 +67,7 @@ pub(super) const SHORT: &[Part] = &[
 /// comment means that the tests run 4 times as often as the count says, for example once for each format and file
 /// system.
 pub(super) const LONG: &[Part] = &[
+    Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
         name: "released interface",
         minutes: 20,

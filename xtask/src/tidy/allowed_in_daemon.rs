@@ -302,8 +302,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/streams/src/registry/start.rs",
-        kinds: &[Locks, Spawns],
-        reason: "a question to a store that may hang, and tables that are continued side by side",
+        kinds: &[Spawns],
+        reason: "a question to a store that may hang",
     },
     Allowed {
         file: "crates/streams/src/registry/watching.rs",
@@ -389,5 +389,80 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/loghold/src/server/rights.rs",
         kinds: &[Locks],
         reason: "the rights of a daemon without tokens, which are made once",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/forward.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the idle connections to another daemon, the deadline of a new one, and the task of each",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/s3/others.rs",
+        kinds: &[Locks, Clocks],
+        reason: "the connections to the owners of other namespaces, and the deadline of their answers",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/standby/mod.rs",
+        kinds: &[Spawns],
+        reason: "the listeners of a standby, whose connections outlive it",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/standby/probing.rs",
+        kinds: &[Clocks],
+        reason: "the pace and the deadline of the probes of an owner",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/to_owner.rs",
+        kinds: &[Clocks, Spawns],
+        reason: "how long a client is held, and the task that passes its bytes on",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/standby/watching.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the pace of the looks at the bucket, each of which takes the standby into a thread",
+    },
+    Allowed {
+        file: "crates/streams/src/log/copied.rs",
+        kinds: &[Locks, Clocks],
+        reason: "how far the journal has a log, and how long an append waits for its turn",
+    },
+    Allowed {
+        file: "crates/streams/src/site/dir.rs",
+        kinds: &[Locks],
+        reason: "the tables whose small files have changed since the last round of the journal",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/absent.rs",
+        kinds: &[Locks],
+        reason: "the image that the rounds change, and one fetch at a time",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/marks.rs",
+        kinds: &[Locks],
+        reason: "how far the rounds have got, and who waits for them",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/mod.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the threads of the rounds and of a checkpoint, and the deadline of those who wait",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/shared.rs",
+        kinds: &[Locks],
+        reason: "what the rounds and a checkpoint beside them both use",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/shipper.rs",
+        kinds: &[Locks],
+        reason: "the pen, with which each thread of a long transfer shows a sign of life",
+    },
+    Allowed {
+        file: "crates/streams/src/site/journal/upload.rs",
+        kinds: &[Locks],
+        reason: "the parts that several threads have put",
+    },
+    Allowed {
+        file: "crates/streams/src/threads.rs",
+        kinds: &[Locks, Spawns],
+        reason: "requests to a store that are under way side by side",
     },
 ];

@@ -12,7 +12,7 @@ use url::Url;
 use crate::args::GlobalArguments;
 use crate::args::dir::dir;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Expire, Keep, Rules, parse_namespace};
+use streams::{Ack, Expire, JournalSettings, Keep, Rules, parse_namespace};
 
 pub(crate) const SERVE_HELP: &str = "\
 With DIR, the first record that is sent to a name makes a stream and its table:
@@ -44,7 +44,9 @@ SIGTERM stops the server after the current requests are answered. SIGHUP makes i
 pub(crate) const NAMESPACE: &str = "default";
 
 /// The options of named streams that have a default. Without DIR they must not be given, so the parser does not fill them in.
-pub(crate) const STREAM_DEFAULTS: [(&str, &str); 7] = [
+pub(crate) const STREAM_DEFAULTS: [(&str, &str); 9] = [
+    ("ack", "disk"),
+    ("put-every", "250ms"),
     ("seal-after", "1m"),
     ("expire", "never"),
     ("keep", "7d"),
@@ -82,6 +84,20 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "URL", env = "LOGHOLD_STREAMS_STORE", value_parser = parse_store)]
     pub(crate) store: Option<Url>,
+    #[arg(
+        help = "Answer when a change is on this machine's `disk`, or in the `bucket` of --store too, so that a lost machine loses nothing [default: disk]"
+    )]
+    #[arg(long, value_name = "WHERE", env = "LOGHOLD_ACK", value_parser = parse_ack)]
+    pub(crate) ack: Option<Ack>,
+
+    /// Copy new changes to the bucket this often; each copy is a request that costs money [default: 250ms]
+    #[arg(help_heading = ADVANCED, long, value_name = "TIME", value_parser = parse_put_every)]
+    pub(crate) put_every: Option<Duration>,
+
+    /// Tell other daemons to reach this one at this name or address [default: the one that it listens at, or this machine's]
+    #[arg(help_heading = ADVANCED, long, value_name = "HOST", env = "LOGHOLD_ADVERTISE", value_parser = parse_host)]
+    pub(crate) advertise: Option<String>,
+
     /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) seal_after: Option<Duration>,
@@ -193,14 +209,23 @@ pub(crate) struct ServeArguments {
     pub(crate) stale_max: Duration,
 }
 
+fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
+    let (_, text) = STREAM_DEFAULTS.iter().find(|(known, _)| *known == name).expect("it has a default");
+    parse(text).expect("a default can be read")
+}
+
 impl ServeArguments {
+    /// Returns how a journal is kept. Each large object that is under way takes 16 MiB, twice.
+    pub(crate) fn journal(&self, memory: u64) -> JournalSettings {
+        JournalSettings {
+            ack: self.ack.unwrap_or_else(|| default("ack", parse_ack)),
+            put_every: self.put_every.unwrap_or_else(|| default("put-every", parse_put_every)),
+            transfers: usize::try_from(memory / Budget::BYTES_MIN).unwrap_or(usize::MAX).clamp(1, 4),
+        }
+    }
+
     /// Returns what holds for all named streams.
     pub(crate) fn rules(&self, global: &GlobalArguments) -> Rules {
-        fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
-            let (_, text) =
-                STREAM_DEFAULTS.iter().find(|(known, _)| *known == name).expect("it has a default");
-            parse(text).expect("a default can be read")
-        }
         Rules {
             seal_after: self.seal_after.unwrap_or_else(|| default("seal-after", parse_duration)),
             keep: if self.keep.is_empty() { vec![default("keep", Keep::parse)] } else { self.keep.clone() },
@@ -231,6 +256,30 @@ impl std::fmt::Display for Advertised {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.host, self.port)
     }
+}
+
+pub(crate) fn parse_ack(text: &str) -> Result<Ack, String> {
+    match text.trim() {
+        "disk" => Ok(Ack::Disk),
+        "bucket" => Ok(Ack::Bucket),
+        _ => Err("it is disk or bucket".to_owned()),
+    }
+}
+
+/// A standby takes three seconds without an entry for a missed sign of life.
+pub(crate) fn parse_put_every(text: &str) -> Result<Duration, String> {
+    let possible = Duration::from_millis(10)..=Duration::from_secs(2);
+    Some(parse_duration(text)?)
+        .filter(|time| possible.contains(time))
+        .ok_or_else(|| "it is between 10ms and 2s".to_owned())
+}
+
+/// Returns a host as it stands before a port.
+pub(crate) fn parse_host(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let host = if text.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{text}]") } else { text.to_owned() };
+    let wrong = |_| "it is a name or an address that other daemons can connect to, without a port".to_owned();
+    parse_advertised(&format!("{host}:1")).map(|advertised| advertised.host).map_err(wrong)
 }
 
 pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {

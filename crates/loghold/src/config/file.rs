@@ -21,6 +21,9 @@ use crate::text::mirror::parse_mirror;
 pub(super) struct File {
     pub(super) dir: Option<Text>,
     pub(super) store: Option<Text>,
+    pub(super) ack: Option<Text>,
+    pub(super) put_every: Option<Text>,
+    pub(super) advertise: Option<Text>,
     pub(super) seal_after: Option<Text>,
     pub(super) expire: Several<Text>,
     pub(super) grace: Option<Text>,

@@ -17,8 +17,8 @@ use toml::Table;
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
-    ConfigCommand, ServeArguments, parse_address, parse_advertised, parse_advertised_url, parse_bucket,
-    parse_endpoint, parse_kafka, parse_memory,
+    ConfigCommand, ServeArguments, parse_ack, parse_address, parse_advertised, parse_advertised_url,
+    parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::file::{
@@ -110,6 +110,9 @@ fn complete(
     of_all.complete(over, global)?;
     over.one("dir", &mut serve.dir, file.dir, parse_dir)?;
     over.one("store", &mut serve.store, file.store, parse_store)?;
+    over.one("ack", &mut serve.ack, file.ack, parse_ack)?;
+    over.one("put-every", &mut serve.put_every, file.put_every, parse_put_every)?;
+    over.one("advertise", &mut serve.advertise, file.advertise, parse_host)?;
     over.one("seal-after", &mut serve.seal_after, file.seal_after, parse_duration)?;
     over.all("expire", &mut serve.expire, file.expire, Expire::parse)?;
     over.one("grace", &mut serve.grace, file.grace, parse_age)?;

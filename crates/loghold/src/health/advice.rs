@@ -83,6 +83,14 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "namespace_lost",
             "Send the producers to the other daemon. `loghold tail` still reads the records that were not sealed here.",
         ),
+        Concern::JournalBehind => (
+            "journal_behind",
+            "Check the bucket and the way to it, and keep this machine's directory meanwhile. The daemon then catches up by itself.",
+        ),
+        Concern::JournalGrows => (
+            "journal_grows",
+            "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures and removals wait for that.",
+        ),
         Concern::RelayStuck => {
             ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
         }

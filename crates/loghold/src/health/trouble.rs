@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 35] = [
+pub(crate) const CODES: [(&str, &str); 37] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -42,6 +42,8 @@ pub(crate) const CODES: [(&str, &str); 35] = [
     ("relay_stuck", PAGE),
     ("consumer_stuck", TICKET),
     ("namespace_lost", PAGE),
+    ("journal_behind", PAGE),
+    ("journal_grows", TICKET),
     ("follower_stuck", PAGE),
     ("settings_refused", TICKET),
     ("certificate_ends", TICKET),

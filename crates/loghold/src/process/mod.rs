@@ -1,5 +1,6 @@
 //! What every part of the program needs of its process: exit codes, signals, threads and input.
 
+pub(crate) mod again;
 pub(crate) mod exit;
 pub(crate) mod input;
 pub(crate) mod runtime;

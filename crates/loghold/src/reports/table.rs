@@ -22,6 +22,12 @@ pub(crate) struct StreamsReport {
     pub(crate) kafka: Option<String>,
     /// Whether the catalog asks for one of the daemon's `--keys`.
     pub(crate) needs_key: bool,
+    /// Whether answers wait for the bucket.
+    #[serde(default)]
+    pub(crate) waits_for_bucket: bool,
+    /// How long the oldest change has waited that is not in the bucket. Null if the store is a directory.
+    #[serde(default)]
+    pub(crate) journal_behind_ms: Option<u64>,
     pub(crate) streams: Vec<StreamRow>,
 }
 

@@ -79,12 +79,14 @@ fn read_token(file: &Path) -> Outcome<Tokens> {
     })
 }
 
-/// The sockets. They stay open until the daemon stops.
+/// The sockets. Each stays open for as long as this or one of its listeners does.
 #[derive(Debug)]
 pub(super) struct Sockets {
     engines: Option<Socket>,
     operators: Option<Socket>,
     kafka: Option<Socket>,
+    /// Whether systemd has passed one of them.
+    pub(super) is_handed: bool,
 }
 
 impl Sockets {
@@ -95,6 +97,7 @@ impl Sockets {
     ) -> Outcome<Sockets> {
         let serves_engines = !arguments.bucket.is_empty();
         let [for_engines, for_operators] = handed(serves_engines)?;
+        let is_handed = for_engines.is_some() || for_operators.is_some();
         let engines = (serves_engines || for_engines.is_some()).then(|| {
             let hint = "use an address at 127.0.0.1, or limit access with --keys";
             let danger = ("read the buckets with your credentials", hint);
@@ -106,7 +109,7 @@ impl Sockets {
             listen((address, "--http"), for_operators, credentials.token.is_some(), danger)
         });
         let (engines, operators) = (engines.transpose()?, operators.transpose()?);
-        Ok(Sockets { engines, operators, kafka: listen_to_kafka(arguments, credentials, notes)? })
+        Ok(Sockets { engines, operators, kafka: listen_to_kafka(arguments, credentials, notes)?, is_handed })
     }
 
     /// Returns the address for engines.
@@ -114,10 +117,24 @@ impl Sockets {
         self.engines.as_ref()?.local_addr().ok()
     }
 
+    /// Lets the system refuse new connections at once, although this is not dropped yet. Systemd's sockets keep theirs.
+    pub(super) fn refuse(&self) {
+        for socket in
+            [&self.engines, &self.operators, &self.kafka].into_iter().flatten().filter(|_| !self.is_handed)
+        {
+            let _ends_with_the_process = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
+        }
+    }
+
+    /// Returns the addresses for engines, for operators and for Kafka's clients.
+    pub(super) fn addresses(&self) -> [Option<SocketAddr>; 3] {
+        [&self.engines, &self.operators, &self.kafka].map(|socket| socket.as_ref()?.local_addr().ok())
+    }
+
     /// Returns the listeners for engines, for operators and for Kafka's clients. Needs a tokio runtime around it.
-    pub(super) fn listeners(self) -> Outcome<[Option<TcpListener>; 3]> {
-        let [engines, operators, kafka] =
-            [self.engines, self.operators, self.kafka].map(|socket| socket.map(listener_of).transpose());
+    pub(super) fn listeners(&self) -> Outcome<[Option<TcpListener>; 3]> {
+        let [engines, operators, kafka] = [&self.engines, &self.operators, &self.kafka]
+            .map(|socket| socket.as_ref().map(listener_of).transpose());
         Ok([engines?, operators?, kafka?])
     }
 }
@@ -191,8 +208,8 @@ fn bind(address: SocketAddr, option: &str) -> Outcome<Socket> {
     })
 }
 
-fn listener_of(socket: Socket) -> Outcome<TcpListener> {
-    let listener = socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket));
+fn listener_of(socket: &Socket) -> Outcome<TcpListener> {
+    let listener = socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket.try_clone()?));
     listener.map_err(|error| Failure::io("listening", &error))
 }
 

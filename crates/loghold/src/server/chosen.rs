@@ -69,9 +69,12 @@ impl Chosen {
                 "another directory, store or namespace for the streams needs a restart",
             ));
         }
-        let fixed = |of: &ServeArguments| (of.memory, of.s3_advertised.clone());
+        let fixed =
+            |of: &ServeArguments| (of.memory, of.s3_advertised.clone(), of.journal(0), of.advertise.clone());
         if fixed(&newer.arguments) != fixed(&self.arguments) {
-            return Err(Failure::usage("another value of memory or s3-advertised needs a restart"));
+            return Err(Failure::usage(
+                "another value of memory, ack, put-every, advertise or s3-advertised needs a restart",
+            ));
         }
         let door = |of: &ServeArguments| {
             let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
@@ -91,11 +94,17 @@ impl Chosen {
         plans.filter(|plan| plan.exists()).try_for_each(|plan| read_plan(plan).map(drop))
     }
 
-    /// Returns the budget of memory. The page cache and other programs need a part of what there is.
+    /// Returns the memory that the daemon may take. The page cache and other programs need a part of what there is.
+    pub(super) fn memory(&self) -> u64 {
+        let MemoryLimits { machine, group } = host::memory_limits();
+        self.arguments
+            .memory
+            .unwrap_or(group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN))
+    }
+
     pub(super) fn budget(&self, notes: &Notes) -> Budget {
         let MemoryLimits { machine, group } = host::memory_limits();
-        let default = group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN);
-        let (bytes, limit) = (self.arguments.memory.unwrap_or(default), group.unwrap_or(machine));
+        let (bytes, limit) = (self.memory(), group.unwrap_or(machine));
         if bytes > limit {
             let (bytes, limit) = (show_bytes(bytes), show_bytes(limit));
             notes.say(&format!(

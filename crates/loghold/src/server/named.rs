@@ -1,16 +1,18 @@
 //! Turns `serve DIR` and its options into the settings of named streams.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use streams::{Expire, Identity, IfClaimed, Site, Streams, TableCopies, table_of};
+use streams::{Ack, Door, Expire, Identity, IfClaimed, Site, Streams, TableCopies, table_of};
 use url::Url;
 
 use crate::args::GlobalArguments;
 use crate::args::sealing::directory_url;
 use crate::args::serve::{BucketArgument, KafkaAddress, NAMESPACE, ServeArguments};
-use crate::args::settings::{DATA_DIR_VARIABLE, HOLD_DIR, Settings};
+use crate::args::settings::{DATA_DIR_VARIABLE, HOLD_DIR};
+use crate::process::again::was_overtaken;
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::server::chosen::Chosen;
 use crate::terminal::notes::Notes;
@@ -52,15 +54,23 @@ impl Location {
                 .unwrap_or(NAMESPACE.to_owned()),
             dir,
         };
+        if arguments.ack == Some(Ack::Bucket) && !location.has_journal() {
+            let message = "--ack bucket needs a store in a bucket, and this one is a directory";
+            return Err(Failure::usage(message).hint(
+                "give a new DIR a bucket with --store s3://BUCKET/PREFIX, or leave out --ack and LOGHOLD_ACK",
+            ));
+        }
+        // Two daemons with this option would take the namespace from each other for ever.
+        arguments.take_over &= !was_overtaken();
         if arguments.bucket.iter().any(|bucket| bucket.name == BUCKET) {
             let message = format!("the bucket {BUCKET} has the tables of the streams");
             return Err(Failure::usage(message).hint("give yours another name, as in --bucket OTHER=URL"));
         }
         arguments.bucket.push(BucketArgument { name: BUCKET.to_owned(), url: location.store_url()? });
         arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
-        if global.data_dir.is_empty()
-            && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(|dirs| dirs.is_empty())
-        {
+        // The container image names its volume in the variable, and the two uses of it would lock each other out.
+        let is_free = |dirs: OsString| dirs.is_empty() || location.dir == Path::new(&dirs);
+        if global.data_dir.is_empty() && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(is_free) {
             global.data_dir.push(location.dir.join(HOLD_DIR));
         }
         Ok(Some(location))
@@ -71,29 +81,52 @@ impl Location {
         self.store.clone().map_or_else(own, Ok)
     }
 
-    /// Opens the streams. It blocks the thread.
-    pub(super) fn enter(
-        &self,
-        arguments: &ServeArguments,
-        settings: &Settings,
-        streams: &Streams,
-    ) -> Outcome<()> {
-        let url = self.store_url()?;
-        let endpoint = arguments.source.as_ref().filter(|_| url.scheme() != "file");
-        let site = Site {
+    /// Returns the site, which other daemons reach at a door.
+    pub(super) fn site(&self, chosen: &Chosen, door: Option<Door>) -> Outcome<Site> {
+        let (Chosen { arguments, settings, .. }, url) = (chosen, self.store_url()?);
+        let endpoint = arguments.source.as_ref().filter(|_| self.has_journal());
+        Ok(Site {
             dir: self.dir.clone(),
             store: settings.store_at(url.as_str(), endpoint.map(|url| url.as_str().trim_end_matches('/')))?,
             is_store_in_dir: self.store.is_none(),
             namespace: self.namespace.clone(),
             if_claimed: if arguments.take_over { IfClaimed::TakeOver } else { IfClaimed::Refuse },
-            machine: rustix::system::uname().nodename().to_string_lossy().into_owned(),
-        };
-        streams.enter(site, arguments.rules(&settings.given)).map_err(|error| match Failure::from(error) {
-            claimed if claimed.exit == Exit::Locked && claimed.message.contains("namespace") => claimed.hint(
-                "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
-            ),
-            failure => failure,
+            machine: machine(),
+            door,
+            journal: self.has_journal().then(|| arguments.journal(chosen.memory())),
         })
+    }
+
+    pub(super) fn has_journal(&self) -> bool {
+        self.store.as_ref().is_some_and(|url| url.scheme() != "file")
+    }
+
+    /// Opens the streams. It blocks the thread.
+    pub(super) fn enter(&self, chosen: &Chosen, door: Door, streams: &Streams) -> Outcome<()> {
+        streams
+            .enter(self.site(chosen, Some(door))?, chosen.arguments.rules(&chosen.settings.given))
+            .map_err(failure_of_start)
+    }
+}
+
+pub(super) fn machine() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Returns whether a start has failed because another daemon has its namespace.
+pub(super) fn is_of_namespace(failure: &Failure) -> bool {
+    failure.exit == Exit::Locked && failure.message.contains("namespace")
+}
+
+pub(super) fn failure_of_start(error: streams::Error) -> Failure {
+    match Failure::from(error) {
+        claimed if is_of_namespace(&claimed) => claimed.hint(
+            "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
+        ),
+        damaged if damaged.exit == Exit::Corrupt && ["_journal/", "_logs/"].iter().any(|name| damaged.message.contains(name)) => {
+            damaged.hint("put that object back, or start on the directory of the last owner; otherwise remove the namespace's folder in _journal, and add --take-over, which keeps only the sealed rows")
+        }
+        failure => failure,
     }
 }
 
@@ -112,6 +145,9 @@ pub(super) fn configure(streams: &Streams, chosen: &Chosen, copies: Arc<dyn Tabl
 fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
     let options = [
         ("store", arguments.store.is_some()),
+        ("ack", arguments.ack.is_some()),
+        ("put-every", arguments.put_every.is_some()),
+        ("advertise", arguments.advertise.is_some()),
         ("seal-after", arguments.seal_after.is_some()),
         ("expire", !arguments.expire.is_empty()),
         ("grace", arguments.grace.is_some()),

@@ -17,17 +17,18 @@ use crate::process::exit::Outcome;
 use crate::server::access::{Credentials, Sockets, listen_to_shells};
 use crate::server::chosen::Chosen;
 use crate::server::daemon::{Daemon, Now};
+use crate::server::door::door_of;
 use crate::server::http::Http;
 use crate::server::jobs::{Job, JobState};
 use crate::server::named;
 use crate::server::operations::Operations;
 use crate::server::plans::Logs;
-use crate::server::s3::Front;
+use crate::server::s3::{Front, Others};
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// A directory in the first data directory, for the names of datasets. The files of snapshots are below it.
-const TABLES_DIR: &str = ".tables";
+pub(super) const TABLES_DIR: &str = ".tables";
 const SCRATCH_DIR: &str = "scratch";
 
 /// How long jobs may take to end before the daemon goes on without them.
@@ -38,6 +39,7 @@ const JOBS_END_MAX: Duration = Duration::from_millis(700);
 pub(super) struct Supervisor {
     pub(super) daemon: Arc<Daemon>,
     pub(super) http: Http,
+    pub(super) others: Arc<Others>,
     front: Front,
     runtime: Handle,
     jobs: Vec<Job>,
@@ -48,23 +50,31 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) fn start(chosen: Chosen, runtime: &Handle) -> Outcome<(Supervisor, Sockets)> {
+    /// `sockets` are those of a standby. Without them it opens its own.
+    pub(super) fn start(
+        chosen: Arc<Chosen>,
+        sockets: Option<Sockets>,
+        runtime: &Handle,
+    ) -> Outcome<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&chosen.arguments)?;
         // Otherwise it would be made as the parent of the hold, which others may enter. The streams report a failure.
         chosen.location.iter().for_each(|own| drop(Disk::open(&own.dir)));
         let worker = Arc::new(Worker::open(&chosen, away_dirs(&chosen.settings.hold_options()?), runtime)?);
         let hold = worker.hold.clone();
-        Supervisor::start_with(Arc::new(chosen), credentials, worker, runtime).inspect_err(|_| hold.close())
+        Supervisor::start_with(chosen, (credentials, sockets), worker, runtime).inspect_err(|_| hold.close())
     }
 
     fn start_with(
         chosen: Arc<Chosen>,
-        credentials: Credentials,
+        (credentials, sockets): (Credentials, Option<Sockets>),
         worker: Arc<Worker>,
         runtime: &Handle,
     ) -> Outcome<(Supervisor, Sockets)> {
         // Opened after the hold. If another process has the hold, that is the more useful error.
-        let sockets = Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings))?;
+        let sockets = sockets.map_or_else(
+            || Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings)),
+            Ok,
+        )?;
         Logs::check(&chosen)?;
         let wanted =
             JobState::all(&chosen, sockets.of_engines().filter(|_| !chosen.arguments.bucket.is_empty()))?;
@@ -74,7 +84,7 @@ impl Supervisor {
         chosen
             .location
             .iter()
-            .try_for_each(|own| own.enter(&chosen.arguments, &chosen.settings, &streams))?;
+            .try_for_each(|own| own.enter(&chosen, door_of(&chosen, &sockets), &streams))?;
         let catalog = Catalog::new(&streams, catalog_dir, named::BUCKET, chosen.arguments.stale_max);
         let server = credentials.server(&budget);
         let front = Front::new(
@@ -88,12 +98,14 @@ impl Supervisor {
         named::configure(&streams, &chosen, front.copies(&buckets));
         let logs = Logs::open(&chosen, &streams, &Logs::default());
         let engines = front.serve(buckets, logs.served.as_ref(), None);
+        let others = Arc::new(Others::new((&streams, &catalog), &front.rest, &chosen));
         let now = Now { chosen, worker, engines, logs };
         let daemon = Daemon::new(streams, catalog, (credentials, server), budget, now);
         let http = Http::new(&daemon, &front.rest);
         let mut supervisor = Supervisor {
             daemon,
             http,
+            others,
             front,
             runtime: runtime.clone(),
             jobs: Vec::new(),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use host::{Disk, if_there};
 
+use super::absent;
 use super::index_file::{self, IndexFile};
 use super::recover::{self, Found, data_files, files_in_dirs};
 use super::segment::{Segment, data_path, read_head};
@@ -95,6 +96,9 @@ impl Files<'_, '_> {
         file.evict()?;
         drop(file);
         let segment = Segment::open(self.disk, *head, self.parameters)?;
+        if absent::is_stand_in(&segment.map) {
+            return Ok(());
+        }
         let lost = segment.scan(later.first_seq, later.first)?;
         for Lost { position, first, upto } in lost.iter().copied() {
             if upto <= self.first || self.found.state.has_given_up(first, upto) {

@@ -1,6 +1,7 @@
 //! Format 2: the data files are the only source of truth, a commit needs one sync, and indexes can be
 //! rebuilt. See `docs/formats/log-2.md`.
 
+pub(crate) mod absent;
 mod audit;
 mod batch;
 mod index_file;

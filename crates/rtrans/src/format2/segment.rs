@@ -9,6 +9,7 @@ use host::{Disk, Map};
 
 use crate::bytes::time_of;
 use crate::error::{Corruption, Error};
+use crate::format2::absent;
 use crate::format2::batch::{self, BatchHead, Body, HOLE, salvage};
 use crate::format2::index_file::{BatchEntry, IndexFile, index_path};
 use crate::format2::segment_head::{SEGMENT_HEAD_BYTES, SegmentHead};
@@ -87,6 +88,9 @@ impl Segment {
         next: u64,
     ) -> Result<Segment, Error> {
         let segment = Segment::open(disk, head, parameters)?;
+        if absent::is_stand_in(&segment.map) {
+            return Err(absent::error_of(&disk.root().join(&segment.path)));
+        }
         let index = IndexFile::open(disk, &index_path(parameters, head.number), &head);
         // After a rollback, the index may have more records than are left. If it has fewer, it belongs to
         // other data.

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
-use host::Disk;
+use host::{Disk, if_there};
 
+use super::absent::{self, AbsentFiles, FETCHED, Filling};
 use super::batch::HOLE;
 use super::index_file::BatchEntry;
 use super::segment::{Segment, data_path};
@@ -41,6 +42,12 @@ pub(crate) struct SegmentSet {
     /// The id after the last record that may be read. It is published after the record's bytes and its entry
     /// in the table.
     next: AtomicU64,
+    /// Readers get no record from this one on, although it may be durable here.
+    hidden: AtomicU64,
+    /// The number of the last batch that the writer has written.
+    batches: AtomicU64,
+    /// Where absent files come from. Locked while one is fetched.
+    elsewhere: OnceLock<Mutex<Arc<dyn AbsentFiles>>>,
     /// Files whose index was missing or invalid when they were read.
     unindexed: Mutex<Vec<Weak<Segment>>>,
     pub(crate) timelines: PublishedTimelines,
@@ -79,6 +86,9 @@ impl SegmentSet {
             passed: AtomicU64::new(0),
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
+            hidden: AtomicU64::new(u64::MAX),
+            batches: AtomicU64::new(0),
+            elsewhere: OnceLock::new(),
             unindexed: Mutex::new(Vec::new()),
             timelines: PublishedTimelines::default(),
         }
@@ -88,6 +98,25 @@ impl SegmentSet {
     pub(crate) fn bounds(&self) -> (u64, u64) {
         let next = self.next.load(Ordering::Acquire);
         (self.first.load(Ordering::Acquire).min(next), next)
+    }
+
+    /// Like [`SegmentSet::bounds`], without the hidden records.
+    pub(crate) fn shown_bounds(&self) -> (u64, u64) {
+        let (first, next) = self.bounds();
+        (first, next.min(self.hidden.load(Ordering::Acquire).max(first)))
+    }
+
+    pub(crate) fn hide_from(&self, first: u64) {
+        self.hidden.store(first, Ordering::Release);
+    }
+
+    pub(crate) fn batches_written(&self) -> u64 {
+        self.batches.load(Ordering::Acquire)
+    }
+
+    /// Notes that the batches before this one are written.
+    pub(crate) fn note_written(&self, next_seq: u64) {
+        self.batches.store(next_seq.saturating_sub(1), Ordering::Release);
     }
 
     pub(crate) fn line(&self) -> Arc<Vec<Arc<Slot>>> {
@@ -101,8 +130,52 @@ impl SegmentSet {
 
     /// Returns the length of a data file in bytes.
     pub(crate) fn bytes_of(&self, slot: &Slot) -> Result<u64, Error> {
-        let path = data_path(&self.parameters, slot.head.number);
-        Ok(self.disk.stat(&path)?.len)
+        Ok(absent::measure(&self.disk, &self.path_of(slot))?.0)
+    }
+
+    pub(crate) fn path_of(&self, slot: &Slot) -> PathBuf {
+        data_path(&self.parameters, slot.head.number)
+    }
+
+    /// Returns where the data of a full file ends, and its length. `None` if it is absent.
+    pub(crate) fn written(&self, slot: &Arc<Slot>, end: u64) -> Result<Option<(u64, u64)>, Error> {
+        if self.lacks(slot) {
+            return Ok(None);
+        }
+        let segment = self.open(slot, end)?;
+        let end = u64::from(segment.table().end());
+        Ok(Some((end.min(segment.map.len()), segment.map.len())))
+    }
+
+    pub(crate) fn fetch_from(&self, source: Arc<dyn AbsentFiles>) {
+        self.elsewhere.get_or_init(|| Mutex::new(source));
+    }
+
+    pub(crate) fn is_absent(&self, id: u64) -> bool {
+        self.line.load().iter().rev().find(|slot| slot.head.first <= id).is_some_and(|slot| self.lacks(slot))
+    }
+
+    pub(crate) fn lacks(&self, slot: &Slot) -> bool {
+        slot.get().is_none()
+            && absent::measure(&self.disk, &self.path_of(slot)).is_ok_and(|(_, is_absent)| is_absent)
+    }
+
+    /// Puts a file in the place of its stand-in, if it has one and somebody knows its bytes.
+    pub(crate) fn fetch(&self, slot: &Slot) -> Result<(), Error> {
+        let Some(source) = self.elsewhere.get() else { return Ok(()) };
+        let (source, path) = (source.lock().unwrap_or_else(PoisonError::into_inner), self.path_of(slot));
+        if !self.lacks(slot) {
+            return Ok(());
+        }
+        let fill =
+            |file: &host::File| source.fetch(slot.head.number, &slot.head.encode(), &mut Filling(file, 0));
+        self.disk.publish_written(Path::new(FETCHED), fill)?;
+        self.disk.replace(Path::new(FETCHED), &path)?;
+        // A trim takes a file out of the list first, and removes it then. If it has come meanwhile, the file must not stay.
+        if self.line().iter().all(|kept| kept.head != slot.head) {
+            if_there(self.disk.remove_file(&path))?;
+        }
+        Ok(())
     }
 
     /// Marks the records before `first` as trimmed.
@@ -202,13 +275,27 @@ impl SegmentSet {
     /// Returns the first record that was appended at this time or later, see [`TimeSearch`]. `now` is the
     /// time of the clock.
     pub(crate) fn seek_time(&self, micros: u64, now: u64) -> Result<Option<u64>, Error> {
-        let (mut from, next) = self.bounds();
+        let (mut from, next) = self.shown_bounds();
         let mut search = TimeSearch::new(micros, now);
         while from < next {
             // The list is loaded again for each file, because an old one would keep all of its files open.
             let line = self.line.load();
             let Some(slot) = line.first() else { break };
             from = from.max(slot.head.first);
+            // The times at which files were begun spare the search all absent ones but one.
+            let after = line.partition_point(|slot| slot.head.first <= from);
+            if let Some([own, later]) = line.get(after.saturating_sub(1)..=after)
+                && self.elsewhere.get().is_some()
+                && self.lacks(own)
+            {
+                if later.head.created_at < micros {
+                    (from, search.first) = (later.head.first, None);
+                    continue;
+                }
+                if own.head.created_at >= micros {
+                    return Ok(search.first.or(Some(from)));
+                }
+            }
             let (segment, end) = self.segment_of(&line, from)?;
             if search.visit(segment, &(from..end.min(next)))? {
                 break;
@@ -234,7 +321,11 @@ impl SegmentSet {
             return Ok(segment);
         }
         self.count_opened();
-        let segment = Arc::new(Segment::open_full(&self.disk, slot.head, &self.parameters, end)?);
+        let open = || Segment::open_full(&self.disk, slot.head, &self.parameters, end);
+        let segment = Arc::new(match open() {
+            Err(error) if absent::is_error_of_absence(&error) => self.fetch(slot).and_then(|()| open()),
+            opened => opened,
+        }?);
         if segment.index().is_none() {
             self.unindexed.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&segment));
         }

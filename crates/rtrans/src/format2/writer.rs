@@ -134,6 +134,7 @@ pub(crate) fn open(
     let segments = Arc::new(SegmentSet::new(disk, parameters));
     segments.replace(found.slots.clone());
     segments.publish(found.at.next);
+    segments.note_written(found.at.seq);
     segments.timelines.put(&found.state.timelines);
     let mut writer = Writer {
         clock: clock.clone(),
@@ -460,6 +461,7 @@ impl Writer {
         active.witness.note_write(&outgoing.buffer, offset);
         active.segment.grow(|growing| growing.push(&batch, offset, &outgoing.offsets, &outgoing.types));
         self.at = batch.after(offset, self.segments.parameters.data_blk_size.into());
+        self.segments.note_written(self.at.seq);
         for control in &outgoing.controls {
             self.state.apply(control);
         }
@@ -544,6 +546,7 @@ impl Writer {
             self.jobs.push(BackgroundJob::Index(full.segment));
         }
         self.at = batch.after(start, block);
+        self.segments.note_written(self.at.seq);
         self.syncs = 0;
         self.file_bytes = file_bytes.max(segment.map.len());
         // Nothing in the new file is durable yet, and `tail` now refers to that file.

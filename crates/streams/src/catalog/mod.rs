@@ -29,6 +29,7 @@ use crate::error::Error;
 use crate::file_check;
 use crate::output::Output;
 use crate::registry::Streams;
+use crate::site::claim::Owner;
 use crate::site::name::RECORDS;
 use crate::stream::Stream;
 
@@ -146,6 +147,17 @@ impl Catalog {
         };
         let Some(dataset) = dataset else { return Ok(None) };
         Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
+    }
+
+    /// Returns the daemon that has a namespace, if that is another one. Only it has the records that are not sealed.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
+        match &self.0.named {
+            Some(shared) => shared.owner_of(namespace).await,
+            None => Ok(None),
+        }
     }
 
     async fn shared_with(&self, namespace: &str) -> Option<&SharedStore> {

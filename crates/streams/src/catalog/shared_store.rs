@@ -1,5 +1,5 @@
 //! `SharedStore`: the namespaces in the store of the named streams. One is this daemon's own, and has the unsealed
-//! records too. Of the others it serves what their daemons have sealed.
+//! records too. Of the others it knows the owners, and serves what these have sealed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -14,7 +14,7 @@ use crate::catalog::sealed::Sealed;
 use crate::error::{Error, blocking};
 use crate::registry::Streams;
 use crate::site::OpenSite;
-use crate::site::claim::namespaces;
+use crate::site::claim::{Owner, namespaces};
 use crate::site::name::table_of;
 
 /// How old a list of namespaces or tables may be, and how long a request waits for a newer one.
@@ -30,6 +30,8 @@ pub(super) struct SharedStore {
     stale_max: Duration,
     /// The lists of the tables by namespace, and that of the namespaces under `None`.
     lists: Mutex<HashMap<Option<String>, Arc<List>>>,
+    /// The owners of the other namespaces, each with the time at which the store was asked.
+    owners: Mutex<HashMap<String, (Option<Owner>, Duration)>>,
     /// The tables that were asked for, by `namespace.table`.
     opened: Mutex<HashMap<String, Arc<Namespace>>>,
 }
@@ -48,13 +50,14 @@ struct List {
 impl SharedStore {
     /// `None` for a daemon without named streams.
     pub(super) fn new(streams: &Streams, bucket: &str, stale_max: Duration) -> Option<SharedStore> {
-        let (site, (lists, opened)) = (Arc::clone(streams.open_site().ok()?), Default::default());
+        let (site, (lists, owners, opened)) = (Arc::clone(streams.open_site().ok()?), Default::default());
         Some(SharedStore {
             site,
             streams: streams.clone(),
             bucket: bucket.to_owned(),
             stale_max,
             lists,
+            owners,
             opened,
         })
     }
@@ -67,6 +70,30 @@ impl SharedStore {
     pub(super) async fn has(&self, namespace: &str) -> bool {
         namespace == self.site.site.namespace
             || self.namespaces().await.iter().any(|known| known == namespace)
+    }
+
+    /// Returns the daemon of another namespace, or the last one that is known while the store does not answer.
+    pub(super) async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
+        if namespace == self.site.site.namespace || !self.has(namespace).await {
+            return Ok(None);
+        }
+        let (now, known) = (self.streams.clock().monotonic(), locked(&self.owners).get(namespace).cloned());
+        if let Some((owner, _)) = known.as_ref().filter(|(_, at)| now.saturating_sub(*at) < LIST_AGAIN) {
+            return Ok(owner.clone());
+        }
+        let (store, name, before) =
+            (self.site.site.store.clone(), namespace.to_owned(), known.and_then(|known| known.0));
+        let own = before.clone();
+        let asked = blocking(move || match own {
+            Some(own) => Ok(own.successor(&store, &name)?.or(Some(own))),
+            None => Owner::of(&store, &name),
+        });
+        let asked = timeout(LIST_MAX, asked)
+            .await
+            .unwrap_or_else(|_| Err(Error::Later("the store does not answer".to_owned())));
+        let owner = asked.or_else(|error| before.map(Some).ok_or(error))?;
+        locked(&self.owners).insert(namespace.to_owned(), (owner.clone(), self.streams.clock().monotonic()));
+        Ok(owner)
     }
 
     fn is_live(&self, namespace: &str) -> bool {
@@ -91,6 +118,9 @@ impl SharedStore {
     /// Returns the dataset of a table.
     pub(super) async fn dataset(&self, namespace: &str, name: &str) -> Result<Option<Arc<Namespace>>, Error> {
         let table = table_of(name);
+        if namespace == self.site.site.namespace {
+            self.site.expect_current().await?;
+        }
         let (folder, live) = if self.is_live(namespace) {
             let Some(stream) = self.streams.of_table(&table)? else { return Ok(None) };
             (stream.folder().await?, Some(Arc::clone(&stream.own()?.output)))

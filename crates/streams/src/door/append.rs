@@ -21,7 +21,12 @@ impl Change for Append {
     type Done = Appended;
 
     fn needs(&self) -> Needs {
-        Needs { makes_stream: true, room: Some(self.body.len()), ..Needs::default() }
+        let has_key = self.key.is_some() || self.sequence.is_some();
+        Needs { makes_stream: true, room: Some(self.body.len()), has_key, ..Needs::default() }
+    }
+
+    fn last_record(done: &Appended) -> Option<u64> {
+        done.first.map(|first| first.get() + done.records - 1)
     }
 
     fn check(&self, stream: Option<&Stream>) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! The changes that take records out of a log.
 
-use crate::door::{Change, Pass};
+use crate::door::{Change, Needs, Pass};
 use crate::error::{Answer, Error};
 use crate::log::group_name::expect_no_topic;
 use crate::log::keep::Keep;
@@ -20,6 +20,10 @@ impl Change for Trim {
 
 impl Change for Truncate {
     type Done = Trimmed;
+
+    fn needs(&self) -> Needs {
+        Needs { rolls_back: true, ..Needs::default() }
+    }
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
         pass.in_thread(move |stream| {

@@ -1,7 +1,7 @@
 //! The one door by which a change reaches the streams, whatever protocol has brought it.
 //!
 //! The door makes every check before anything is written, and only it can make the [`Pass`] that a change needs to begin. Every
-//! answer leaves through it too.
+//! answer leaves through it too, and waits there for the bucket if the daemon has promised that.
 
 mod append;
 pub(crate) mod consumers;
@@ -16,6 +16,8 @@ use futures_util::FutureExt;
 use crate::error::{Answer, Error, blocking};
 use crate::registry::Streams;
 use crate::site::claim::Tenure;
+use crate::site::journal::Journal;
+use crate::site::name::table_of;
 use crate::stream::Stream;
 
 /// Something that a caller wants done to a stream.
@@ -36,6 +38,11 @@ pub trait Change: Send + Sized + 'static {
         Ok(())
     }
 
+    /// Returns the last record that it has added, if it has done nothing else. Its answer then waits only for that record.
+    fn last_record(_: &Self::Done) -> Option<u64> {
+        None
+    }
+
     /// Begins the change. One that is begun later comes after it, if their order matters.
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send;
 }
@@ -53,6 +60,7 @@ pub enum To<'a> {
 
 /// What the door has to see to for a change.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "a change may need any of them")]
 pub struct Needs {
     /// Its stream is made if there is none.
     makes_stream: bool,
@@ -62,6 +70,10 @@ pub struct Needs {
     asks_store: bool,
     /// It removes its stream. So it is also for one that a later stream has superseded, and works on a full disk.
     removes_stream: bool,
+    /// It may be sent again, and is known by its key then.
+    has_key: bool,
+    /// It takes records back that readers may have seen.
+    rolls_back: bool,
 }
 
 /// The permission for one change.
@@ -81,6 +93,20 @@ impl Streams {
         self.begin(to, change).await?.await
     }
 
+    /// Like [`Streams::change`], and drops `held` as soon as the disk has the change. So a caller's memory or thread is free
+    /// while the answer waits for the bucket.
+    ///
+    /// # Errors
+    /// Those of [`Streams::change`].
+    pub async fn change_holding<C: Change>(
+        &self,
+        to: To<'_>,
+        change: C,
+        held: impl Send,
+    ) -> Result<C::Done, Error> {
+        self.begin_holding(to, change, held).await?.await
+    }
+
     /// Like [`Streams::change`], but returns as soon as the change has its place. So the appends of one caller stay in order, and
     /// share their syncs. The future that it returns has the outcome, and has to be awaited.
     ///
@@ -91,19 +117,85 @@ impl Streams {
         to: To<'_>,
         change: C,
     ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C>, Error> {
-        let stream = self.admit(to, change.needs(), |stream| change.check(stream))?;
-        let stream = match (stream, to) {
-            (None, To::Name(name)) => Some(Box::pin(self.make_for(name, change.needs())).await?),
+        self.begin_holding(to, change, ()).await
+    }
+
+    async fn begin_holding<C: Change, H: Send>(
+        &self,
+        to: To<'_>,
+        change: C,
+        held: H,
+    ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C, H>, Error> {
+        let needs = change.needs();
+        let stream = match (self.admit(to, needs, |stream| change.check(stream)), to) {
+            (Ok(None), To::Name(name)) => Some(Box::pin(self.make_for(name, needs)).await?),
+            // Whoever repeats a removal takes this answer for its success.
+            (Err(gone @ Error::NoStream(_)), To::Name(name)) if needs.removes_stream => {
+                Box::pin(self.confirm(&table_of(name), || false)).await?;
+                return Err(gone);
+            }
             (stream, _) => {
-                self.ask_store(stream.as_ref(), change.needs()).await?;
+                let stream = stream?;
+                self.ask_store(stream.as_ref(), needs).await?;
                 stream
             }
         };
-        let bytes = change.needs().room.unwrap_or(0);
+        let turn = match stream.as_ref().filter(|_| needs.has_key) {
+            Some(stream) => stream.log().admit_keyed().await?,
+            None => None,
+        };
         let (streams, answer) =
             (self.clone(), change.begin(Pass { streams: self.clone(), stream: stream.clone() }).await?);
-        // Other streams may have taken its place meanwhile, and its log has taken its handles again.
-        Ok(answer.inspect(move |_| stream.iter().for_each(|stream| streams.note_change(stream, bytes))))
+        Ok(async move {
+            let outcome = answer.await;
+            drop(held);
+            // Other streams may have taken its place meanwhile, and its log has taken its handles again.
+            if let Some(stream) = &stream {
+                streams.note_change(stream, needs.room.unwrap_or(0));
+            }
+            if let Some(table) = streams.tell_journal(stream.as_ref(), needs)
+                && matches!(
+                    outcome,
+                    Ok(_)
+                        | Err(Error::NoConsumer(_)
+                            | Error::KeyReused
+                            | Error::Log(rtrans::Error::Conflict { .. }))
+                )
+            {
+                let last = stream.as_ref().zip(outcome.as_ref().ok().and_then(C::last_record));
+                Box::pin(
+                    streams.confirm(table, || last.is_some_and(|(stream, last)| stream.log().is_shown(last))),
+                )
+                .await?;
+            }
+            drop(turn);
+            outcome
+        })
+    }
+
+    /// Notes a change for the journal. Returns its table if the answer has to wait for the bucket.
+    fn tell_journal<'s>(&self, stream: Option<&'s Stream>, needs: Needs) -> Option<&'s str> {
+        let site = self.open_site().ok()?;
+        let (journal, table) =
+            (site.journal.as_ref()?, stream.map_or(Some(""), |stream| Some(&stream.named()?.table))?);
+        if needs.room.is_none() {
+            site.dir.touch(table);
+        }
+        journal.note(needs.room.unwrap_or(0));
+        journal.holds_answers().then_some(table)
+    }
+
+    /// Waits for the bucket, if the daemon has promised that.
+    async fn confirm(&self, table: &str, is_there: impl Fn() -> bool) -> Result<(), Error> {
+        match self
+            .open_site()
+            .ok()
+            .and_then(|site| site.journal.as_ref())
+            .filter(|journal| journal.holds_answers())
+        {
+            Some(journal) => journal.confirm(table, is_there).await,
+            None => Ok(()),
+        }
     }
 
     /// Makes the checks that wait for nothing. Returns the stream, if there is one yet.
@@ -120,6 +212,12 @@ impl Streams {
         }
         let site = self.open_site()?;
         site.tenure.expect_not_lost()?;
+        site.journal.iter().try_for_each(Journal::expect_taking)?;
+        if needs.rolls_back && site.journal.iter().any(Journal::holds_answers) {
+            return Err(Error::Invalid(
+                "with --ack bucket no record is ever taken back: erase its row instead".to_owned(),
+            ));
+        }
         let stream = match to {
             To::Name(name) => match self.get(name) {
                 Err(Error::NoStream(_)) if needs.makes_stream => None,

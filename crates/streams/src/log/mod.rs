@@ -2,6 +2,7 @@
 
 pub(crate) mod append;
 pub(crate) mod consumers;
+pub(crate) mod copied;
 mod counting;
 pub(crate) mod flow;
 pub(crate) mod group_name;

@@ -38,8 +38,10 @@ impl ConsumerState {
         still_for: Duration,
     ) -> ConsumerState {
         let next = TransId::after(status.position).max(log.first_id());
-        let next = (status.lag > 0).then(|| log.peek(next)).flatten();
+        // A report must not wait for an old file to come from the bucket.
+        let is_absent = status.lag > 0 && log.is_absent(next);
+        let next = (status.lag > 0 && !is_absent).then(|| log.peek(next)).flatten();
         let waits = next.and_then(|next| Some(now.duration_since(next.appended_at?).unwrap_or(still_for)));
-        ConsumerState { status, waits }
+        ConsumerState { status, waits: waits.or(is_absent.then_some(still_for)) }
     }
 }

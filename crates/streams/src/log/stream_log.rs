@@ -2,7 +2,7 @@
 //! it first has to change, and from then on no other process can write it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use futures_util::FutureExt;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::error::{Answer, Error, blocking};
 use crate::log::append::{Append, Appended, Form};
 use crate::log::consumers::Readings;
+use crate::log::copied::Copied;
 use crate::log::counting::Counting;
 use crate::log::flow::Flow;
 use crate::log::home::Home;
@@ -38,6 +39,8 @@ pub(crate) struct StreamLog {
     pub(crate) refused: AtomicU64,
     /// Changes with each append and each rollback of this process.
     pub(crate) changes: watch::Sender<()>,
+    /// Set if a journal copies it.
+    pub(super) copied: OnceLock<Copied>,
 }
 
 /// One log, for as long as it stays in its home.
@@ -78,6 +81,7 @@ impl StreamLog {
             refusal,
             refused,
             changes,
+            copied: OnceLock::new(),
         }
     }
 
@@ -101,6 +105,7 @@ impl StreamLog {
         if let Some(newer) = self.opened.load_full().filter(|newer| newer.generation >= generation) {
             return Ok(newer);
         }
+        self.copied.get().inspect(|copied| copied.forget_log());
         // A log that cannot be written can still be read, and an append says why.
         let writer = matches!(self.home, Home::Own { .. }).then(|| self.open_writer().ok()).flatten();
         let reader = if let Some(log) = &writer {
@@ -127,6 +132,7 @@ impl StreamLog {
             return Err(rtrans::Error::Closed);
         }
         let log = self.home.writer(&self.clock)?;
+        self.copied.get().map_or(Ok(()), |copied| copied.prepare(&log))?;
         self.was_written.store(true, Ordering::Relaxed);
         self.take_keys(log.keyed_appends()?);
         Ok(log)
@@ -183,6 +189,18 @@ impl StreamLog {
         self.written()?.writer.clone().ok_or(rtrans::Error::Closed)
     }
 
+    /// Like [`StreamLog::writer`], with the number of the logs that were in its home before.
+    pub(crate) fn writer_and_generation(&self) -> Result<(Log, u64), rtrans::Error> {
+        // A look at the home would wait for the appends that are under way.
+        let opened =
+            self.last_opened().filter(|opened| opened.is_written()).map_or_else(|| self.written(), Ok)?;
+        Ok((opened.writer.clone().ok_or(rtrans::Error::Closed)?, opened.generation))
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
+    }
+
     /// Returns whether this process has ever opened the log for writing.
     pub(crate) fn was_written(&self) -> bool {
         self.was_written.load(Ordering::Relaxed)
@@ -201,7 +219,9 @@ impl StreamLog {
         let old = self.written()?;
         let _turn = locked(&self.turn);
         let closed = old.writer.clone().map_or(Ok(()), Log::close);
-        let replaced = closed.and_then(|()| self.open_writer()).map_err(Error::from).and_then(put_another);
+        let whole = closed.and_then(|()| self.open_writer()).inspect(|log| log.hide_from(None));
+        let replaced = whole.map_err(Error::from).and_then(put_another);
+        self.copied.get().inspect(|copied| copied.forget_log());
         let (log, generation) = (self.open_writer()?, old.generation + 1);
         let (reader, readings) = (log.reader().clone(), Arc::default());
         self.put(Opened { reader, writer: Some(log), generation, is_foreign: old.is_foreign, readings });

@@ -131,8 +131,11 @@ impl Streams {
         let remove = |stream: &Stream| {
             let opened = stream.log().opened()?;
             let all = opened.reader.consumers()?.into_iter();
-            all.filter(|one| consumers.contains(&one.name))
-                .try_for_each(|one| opened.readings.leave(&opened.reader, &one.name))
+            all.filter(|one| consumers.contains(&one.name)).try_for_each(|one| {
+                let left = opened.readings.leave(&opened.reader, &one.name);
+                stream.named().inspect(|named| named.site.dir.touch(&named.table));
+                left
+            })
         };
         let removed: Vec<_> = self.named().iter().filter_map(|stream| stream.step(remove)).collect();
         removed.into_iter().collect()

@@ -18,7 +18,10 @@ use crate::stream::named::Named;
 impl Streams {
     /// Returns the stream of a card, which is no member yet.
     pub(super) fn stream_with(&self, card: Card, site: &Arc<OpenSite>) -> Stream {
-        self.stream_of(site.dir.home_of(&table_of(&card.name), &card.name), Some(Named::new(card, site)))
+        let table = table_of(&card.name);
+        let stream = self.stream_of(site.dir.home_of(&table, &card.name), Some(Named::new(card, site)));
+        site.journal.iter().for_each(|journal| journal.add(&table, stream.log()));
+        stream
     }
 
     /// Makes a stream of the directory a member.
@@ -117,6 +120,7 @@ impl Streams {
         }
         let own = site.dir.empty_removed(table)?;
         site.tenure.expect_own()?;
+        site.pass_journal(table)?;
         let stored = site.cards.read(table)?;
         let own = own.or_else(|| stored.card.clone()).unwrap_or_else(|| Card::of_first(table));
         let empty = |folder: &str| site.cards.store_in(folder).place().remove_folder("");
@@ -144,6 +148,7 @@ impl Streams {
             empty(&folder)?;
             site.copies.forget(&folder, Duration::ZERO)?;
         }
+        site.purge_journal(table, u64::MAX)?;
         site.dir.end_removal(table)?;
         locked(&self.0.state).removed.remove(table);
         Ok(())

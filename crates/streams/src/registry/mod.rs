@@ -1,6 +1,7 @@
 //! `Streams`: all streams of a process. They share one runtime, and one budget of memory.
 
 pub(crate) mod groups;
+mod journal;
 mod making;
 mod start;
 mod watching;
@@ -26,6 +27,7 @@ use crate::log::stream_log::StreamLog;
 use crate::output::Output;
 use crate::registry::groups::Groups;
 use crate::site::copies::TableCopies;
+use crate::site::journal::Journal;
 use crate::site::name::{expect_stream_name, table_in, table_of};
 use crate::site::rules::Rules;
 use crate::site::{OpenSite, Site};
@@ -371,6 +373,7 @@ impl Streams {
                 Concern::LogFull.because(format!("no stream takes records: {}{largest}", site.lacks_room())),
             );
         }
+        conditions.extend(site.journal.iter().flat_map(Journal::health));
         conditions.extend(self.named().iter().flat_map(Stream::health));
         conditions
     }

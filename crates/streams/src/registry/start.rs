@@ -1,7 +1,7 @@
 //! The start of a daemon's named streams: claims their namespace, and continues the tables of a lost machine.
 
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chunk_store::{ManifestChain, Origin};
@@ -13,17 +13,22 @@ use crate::registry::watching::watch_site;
 use crate::registry::{Streams, Unreadable};
 use crate::site::card::Card;
 use crate::site::dir::{NoCard, StreamsDir};
+use crate::site::journal::Journal;
 use crate::site::name::{SEALER, table_of};
 use crate::site::rules::Rules;
 use crate::site::settings::doubt_bound;
 use crate::site::{OpenSite, Site};
 use crate::stream::Stream;
+use crate::threads::map_in;
 
 /// How long a start waits to hear whether its namespace was taken over. A store that is away must not delay it.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// How many tables a take-over continues at a time.
 const THREADS: usize = 8;
+
+/// How often a start tries the first round of its journal.
+const ROUNDS_MAX: usize = 3;
 
 impl Streams {
     /// Opens the named streams of a directory. The first start and a take-over wait for the store, and later ones do not. It
@@ -44,8 +49,10 @@ impl Streams {
             .set(Arc::clone(&site))
             .map_err(|_| Error::Invalid("a daemon has one directory of streams".to_owned()))?;
         self.look_at_room();
-        let is_store_there = site.is_taking_over || self.claim_in_time(&site)?;
-        if site.is_taking_over {
+        let is_store_there = self.claim_and_join(&site)?;
+        let strays = site.dir.strays()?;
+        let is_taking_over = site.is_taking_over || !strays.is_empty();
+        if is_taking_over {
             site.tenure.expect_own()?;
             self.adopt_tables(&site)?;
         }
@@ -60,7 +67,8 @@ impl Streams {
                 }
             }
         }
-        if site.is_taking_over {
+        self.for_each(&strays, |table| carry_over(&site, table, &streams))?;
+        if is_taking_over {
             self.for_each(&streams, |stream| stream.step(continue_table).unwrap_or(Ok(())))?;
         }
         // Otherwise their sealers do this, and clients have to wait.
@@ -70,11 +78,41 @@ impl Streams {
             stream.step(Stream::align_if_due);
             Ok(())
         })?;
+        site.journal.iter().try_for_each(|journal| self.start_journal(journal))?;
         for stream in &streams {
             self.start(stream);
         }
         self.watch(watch_site(Arc::downgrade(&self.0)));
         Ok(())
+    }
+
+    /// Claims the namespace, and gives the directory what the journal has beyond it. Returns false if the store is away, and
+    /// the daemon can begin without it.
+    fn claim_and_join(&self, site: &Arc<OpenSite>) -> Result<bool, Error> {
+        let journal = site.journal.as_ref();
+        if site.is_taking_over
+            || journal.is_some_and(|journal| journal.holds_answers() || !journal.was_joined_before())
+        {
+            site.tenure.expect_own()?;
+            return journal.map_or(Ok(()), Journal::join).map(|()| true);
+        }
+        if !self.claim_in_time(site)? {
+            return Ok(false);
+        }
+        match journal.map_or(Ok(()), Journal::join) {
+            // The journal tries again, and reports it.
+            Err(Error::Tables(sealer::Error::Store { .. }) | Error::Later(_)) => Ok(false),
+            joined => joined.map(|()| true),
+        }
+    }
+
+    fn start_journal(&self, journal: &Journal) -> Result<(), Error> {
+        journal.begin_taking()?;
+        // The logs may end with records that were never acknowledged. No reader gets them before the bucket has them.
+        if journal.holds_answers() {
+            (1..ROUNDS_MAX).fold(journal.take_round(), |tried, _| tried.or_else(|_| journal.take_round()))?;
+        }
+        self.0.runtime.iter().try_for_each(|_| journal.start())
     }
 
     /// Fails if the store says in time that another daemon has the namespace. Returns false if the claim is written later.
@@ -115,19 +153,31 @@ impl Streams {
         all: &[T],
         work: impl Fn(&T) -> Result<(), Error> + Sync,
     ) -> Result<(), Error> {
-        let left = Mutex::new(all.iter());
-        let take_turns = || std::iter::from_fn(|| locked(&left).next()).try_for_each(&work);
-        let more = if self.0.runtime.is_some() { THREADS.min(all.len()).saturating_sub(1) } else { 0 };
-        std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..more)
-                .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, take_turns).ok())
-                .collect();
-            let own = take_turns();
-            threads
-                .into_iter()
-                .map(|thread| thread.join().unwrap_or(Err(Error::Interrupted)))
-                .fold(own, Result::and)
+        let journal = self.open_site()?.journal.as_ref();
+        let threads = if self.0.runtime.is_some() { THREADS } else { 1 };
+        map_in(threads, all, |item| {
+            journal.inspect(|journal| journal.pulse());
+            work(item)
         })
+        .map(drop)
+    }
+}
+
+/// Gives a stream what only its stray has. A stray that does not fit stays on the disk, because it may have the only copy.
+fn carry_over(site: &OpenSite, table: &str, streams: &[Stream]) -> Result<(), Error> {
+    let stream = streams.iter().find(|stream| table_of(stream.name()) == table);
+    let removed = || Error::Superseded("it was removed after this directory was copied".to_owned());
+    match stream.ok_or_else(removed).and_then(|stream| stream.unless_removed(Stream::take_from_stray)) {
+        Ok(()) => site.dir.remove_stray(table),
+        Err(Error::Tables(error)) if error.is_transient() => Err(error.into()),
+        Err(why) => {
+            tracing::warn!(
+                table,
+                "{why}, so its log has moved to {}",
+                site.dir.set_stray_aside(table)?.display()
+            );
+            Ok(())
+        }
     }
 }
 

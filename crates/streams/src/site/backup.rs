@@ -6,15 +6,18 @@
 use std::path::Path;
 
 use chunk_store::{Join, ManifestChain, Origin, Role, Store, open_consumer};
+use host::Clock;
 use rtrans::{Reader, TransId};
 use sealer::copy_table;
 use serde_json::Value;
 
 use crate::error::Error;
+use crate::log::home::Home;
 use crate::site::card::Card;
 use crate::site::cards::Cards;
 use crate::site::dir::StreamsDir;
 use crate::site::identity::{Backup, Claimed, Identity, STORE};
+use crate::site::journal::absent::OldFiles;
 use crate::site::name::SEALER;
 
 /// How often a stream is copied again because its log was trimmed beyond the copy of its table.
@@ -178,6 +181,9 @@ impl Copying {
                 return Ok(Some(BackedUp { name: card.name.clone(), last_record: 0, bytes: 0, damage }));
             }
         };
+        if let Some([cards, _]) = &self.tables {
+            fetch_old_files(&home, cards, table)?;
+        }
         let log = home.reader()?;
         let in_table: u64 =
             chain.iter().flat_map(ManifestChain::live).map(chunk_store::Manifest::bytes).sum();
@@ -191,6 +197,18 @@ impl Copying {
         let last_record = log.next_id().get() - 1;
         Ok(Some(BackedUp { name: card.name.clone(), last_record, bytes: copied.bytes + in_table, damage }))
     }
+}
+
+/// After a take-over, the old files of a log may be only in the journal. A copy with tables must not need that.
+fn fetch_old_files(copy: &Home, cards: &Cards, table: &str) -> Result<(), Error> {
+    if !copy.reader()?.has_absent_files() {
+        return Ok(());
+    }
+    let log = copy.writer(&Clock::system())?;
+    log.fetch_from(OldFiles::read(&cards.store, &cards.namespace)?.of(table))?;
+    // A checkpoint of the daemon may have moved them meanwhile.
+    log.fetch_all().map_err(|error| Error::Later(error.to_string()))?;
+    Ok(log.close()?)
 }
 
 /// Sets the sealer of a log's copy back to the end of the table's copy. Returns false if the log lacks records in between.

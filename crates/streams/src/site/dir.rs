@@ -1,12 +1,12 @@
 //! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/streams.md` has its layout.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use chunk_store::checksum;
-use host::{Clock, DirLock, Disk, LockError, Space, if_there};
+use host::{Clock, DirLock, Disk, LockError, Space, if_there, locked};
 use rtrans::TransId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,13 +17,15 @@ use crate::site::card::{Card, Flaw};
 use crate::site::identity::{IDENTITY, Identity};
 use crate::site::name::{later_folder, random_id};
 
-const STREAMS: &str = "streams";
-const REMOVED: &str = "removed";
+pub(super) const STREAMS: &str = "streams";
+pub(super) const REMOVED: &str = "removed";
 const SET_ASIDE: &str = "set-aside";
-const CARD: &str = "stream.json";
-const ERASURES: &str = "erasures.json";
-const GROUPS: &str = "groups.json";
-const LOG: &str = "log";
+/// It has the streams whose places those of the journal have taken, until their records are carried over.
+const STRAYS: &str = "strays";
+pub(super) const CARD: &str = "stream.json";
+pub(super) const ERASURES: &str = "erasures.json";
+pub(super) const GROUPS: &str = "groups.json";
+pub(super) const LOG: &str = "log";
 const NEXT_LOG: &str = "log.next";
 
 /// It is in a log until the store has noted that this log continues the table. It has the erasures under the log's numbers.
@@ -50,6 +52,9 @@ pub(crate) struct StreamsDir {
     disk: Disk,
     simulated: Option<Folders>,
     is_real: bool,
+    /// The tables whose small files have changed since the journal has asked. The empty name stands for the top of the
+    /// directory. `None` without a journal.
+    touched: Mutex<Option<BTreeSet<String>>>,
     /// `None` for a directory that is only read.
     _lock: Option<DirLock>,
 }
@@ -81,7 +86,7 @@ impl StreamsDir {
             }
         })?;
         [STREAMS, REMOVED].into_iter().try_for_each(|name| disk.create_dir_all(Path::new(name)))?;
-        Ok(StreamsDir { disk, simulated, is_real: false, _lock: Some(lock) })
+        Ok(StreamsDir { disk, simulated, is_real: false, touched: Mutex::default(), _lock: Some(lock) })
     }
 
     /// Keeps the other users of the machine out of a folder, if it is on a real disk.
@@ -102,7 +107,13 @@ impl StreamsDir {
 
     /// Opens a directory that a daemon may have, in order to read it.
     pub(crate) fn open_to_read(dir: &Path) -> Result<StreamsDir, Error> {
-        Ok(StreamsDir { disk: Disk::open_existing(dir)?, simulated: None, is_real: true, _lock: None })
+        Ok(StreamsDir {
+            disk: Disk::open_existing(dir)?,
+            simulated: None,
+            is_real: true,
+            touched: Mutex::default(),
+            _lock: None,
+        })
     }
 
     /// Fails if the directory was moved, or its disk is not mounted any more. Logs are opened by their paths.
@@ -123,6 +134,32 @@ impl StreamsDir {
 
     pub(crate) fn space(&self) -> Option<Space> {
         self.disk.space().ok()
+    }
+
+    pub(crate) fn note_touches(&self) {
+        locked(&self.touched).get_or_insert_default();
+    }
+
+    /// Tells the journal that small files of a table have changed.
+    pub(crate) fn touch(&self, table: &str) {
+        if let Some(touched) = &mut *locked(&self.touched) {
+            touched.insert(table.to_owned());
+        }
+    }
+
+    pub(crate) fn take_touched(&self) -> BTreeSet<String> {
+        locked(&self.touched).as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// A write that fails may have changed its file too.
+    fn touching(&self, table: &str, written: io::Result<()>) -> Result<(), Error> {
+        self.touch(table);
+        Ok(written?)
+    }
+
+    /// Returns the names of the folders of streams, with or without a card.
+    pub(crate) fn tables(&self) -> Result<Vec<String>, Error> {
+        self.folders(STREAMS)
     }
 
     pub(crate) fn save_identity(&self, identity: &Identity) -> Result<(), Error> {
@@ -178,7 +215,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn save_card(&self, table: &str, card: &Card) -> Result<(), Error> {
-        Ok(self.disk.publish_file(&of_stream(table, CARD), &card.encode())?)
+        self.touching(table, self.disk.publish_file(&of_stream(table, CARD), &card.encode()))
     }
 
     /// Returns where the log of a stream is.
@@ -220,7 +257,7 @@ impl StreamsDir {
     pub(crate) fn end_joining(&self, table: &str) -> Result<(), Error> {
         self.remove_next_log(table)?;
         self.disk.remove_file(&of_stream(table, LOG).join(JOINING))?;
-        Ok(self.disk.sync_dir(&of_stream(table, LOG))?)
+        self.touching(table, self.disk.sync_dir(&of_stream(table, LOG)))
     }
 
     pub(crate) fn remove_next_log(&self, table: &str) -> Result<(), Error> {
@@ -236,7 +273,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn save_erasures(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
-        self.write_erasures(&of_stream(table, ERASURES), erasures)
+        self.touching(table, self.write_erasures(&of_stream(table, ERASURES), erasures))
     }
 
     fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
@@ -252,8 +289,8 @@ impl StreamsDir {
     }
 
     /// The file has a checksum, because a damaged number would erase another row.
-    fn write_erasures(&self, path: &Path, requests: &[impl Serialize]) -> Result<(), Error> {
-        Ok(self.disk.publish_file(path, &checksum::add(&json(&Erasures::Keyed { requests })?))?)
+    fn write_erasures(&self, path: &Path, requests: &[impl Serialize]) -> io::Result<()> {
+        self.disk.publish_file(path, &checksum::add(&json(&Erasures::Keyed { requests })?))
     }
 
     /// Returns the marks of the heavy jobs in a stream. They are only hints, so none of these methods fails.
@@ -289,12 +326,12 @@ impl StreamsDir {
     }
 
     pub(crate) fn save_groups(&self, idle: &BTreeMap<String, u64>) -> Result<(), Error> {
-        Ok(self.disk.publish_file(Path::new(GROUPS), &json(idle)?)?)
+        self.touching("", self.disk.publish_file(Path::new(GROUPS), &json(idle)?))
     }
 
     /// The commit point of a removal. The folder stays among the removed ones until the store has lost the table too.
     pub(crate) fn begin_removal(&self, table: &str) -> Result<(), Error> {
-        self.move_stream(table, REMOVED, table)
+        self.move_stream((STREAMS, table), REMOVED, table)
     }
 
     pub(crate) fn removals(&self) -> Result<Vec<String>, Error> {
@@ -312,20 +349,33 @@ impl StreamsDir {
     pub(crate) fn end_removal(&self, table: &str) -> Result<(), Error> {
         if_there(self.disk.remove_tree(&Path::new(REMOVED).join(table)))?;
         // If the folder came back after a power cut, a new stream of this name would wait for it.
-        Ok(self.disk.sync_dir(Path::new(REMOVED))?)
+        self.touching(table, self.disk.sync_dir(Path::new(REMOVED)))
     }
 
     /// Takes a stream out of the directory without destroying its log, and returns where it is now.
     pub(crate) fn set_aside(&self, table: &str) -> Result<PathBuf, Error> {
-        let name = later_folder(table, &random_id());
-        self.disk.create_dir_all(Path::new(SET_ASIDE))?;
-        self.make_private(Path::new(SET_ASIDE));
-        self.move_stream(table, SET_ASIDE, &name).map(|()| self.root().join(SET_ASIDE).join(name))
+        self.set_aside_from(STREAMS, table)
     }
 
-    fn move_stream(&self, table: &str, folder: &str, name: &str) -> Result<(), Error> {
-        self.disk.rename(&Path::new(STREAMS).join(table), &Path::new(folder).join(name))?;
-        Ok([folder, STREAMS].into_iter().try_for_each(|name| self.disk.sync_dir(Path::new(name)))?)
+    fn set_aside_from(&self, folder: &str, table: &str) -> Result<PathBuf, Error> {
+        let name = later_folder(table, &random_id());
+        self.make_folder(SET_ASIDE)?;
+        self.move_stream((folder, table), SET_ASIDE, &name).map(|()| self.root().join(SET_ASIDE).join(name))
+    }
+
+    /// Makes a folder that other users cannot enter.
+    pub(crate) fn make_folder(&self, name: &str) -> Result<(), Error> {
+        self.disk.create_dir_all(Path::new(name))?;
+        self.make_private(Path::new(name));
+        Ok(())
+    }
+
+    fn move_stream(&self, (from, table): (&str, &str), folder: &str, name: &str) -> Result<(), Error> {
+        self.disk.rename(&Path::new(from).join(table), &Path::new(folder).join(name))?;
+        self.touching(
+            table,
+            [folder, from].into_iter().try_for_each(|name| self.disk.sync_dir(Path::new(name))),
+        )
     }
 
     /// Makes the folder of a stream anew, for a backup. It does not count until it has a card.
@@ -342,6 +392,46 @@ impl StreamsDir {
 
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         if_there(self.disk.open_file(path))?.map(|file| file.read_all(FILE_BYTES_MAX)).transpose()
+    }
+}
+
+/// A *stray* is a stream of the directory whose place that of the journal has taken. It may have records that the journal lacks.
+impl StreamsDir {
+    /// Frees the place of a stream. If it has a stray already, this is what an interrupted start has restored.
+    pub(crate) fn make_stray(&self, table: &str) -> Result<(), Error> {
+        if if_there(self.disk.stat(&of_stream(table, "")))?.is_none() {
+            return Ok(());
+        }
+        if self.strays()?.iter().any(|stray| stray == table) {
+            return Ok(self.disk.remove_tree(&of_stream(table, ""))?);
+        }
+        self.make_folder(STRAYS)?;
+        self.move_stream((STREAMS, table), STRAYS, table)
+    }
+
+    pub(crate) fn strays(&self) -> Result<Vec<String>, Error> {
+        if_there(self.disk.stat(Path::new(STRAYS)))?.map_or(Ok(Vec::new()), |_| self.folders(STRAYS))
+    }
+
+    /// Returns the card of a stray, its erasures and its log.
+    pub(crate) fn stray<T: DeserializeOwned>(&self, table: &str) -> Result<(Card, Vec<T>, Home), Error> {
+        let folder = Path::new(STRAYS).join(table);
+        let card = self.card_at(&folder.join(CARD)).map_err(|no| Error::Disk(no.why))?;
+        let card = card.ok_or_else(|| Error::Disk(format!("it has no {CARD}")))?;
+        Ok((
+            card,
+            self.read_erasures(&folder.join(ERASURES))?.unwrap_or_default(),
+            self.home_at(&folder.join(LOG), table),
+        ))
+    }
+
+    pub(crate) fn remove_stray(&self, table: &str) -> Result<(), Error> {
+        self.disk.remove_tree(&Path::new(STRAYS).join(table))?;
+        Ok(self.disk.sync_dir(Path::new(STRAYS))?)
+    }
+
+    pub(crate) fn set_stray_aside(&self, table: &str) -> Result<PathBuf, Error> {
+        self.set_aside_from(STRAYS, table)
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod claim;
 pub(crate) mod copies;
 pub(crate) mod dir;
 pub(crate) mod identity;
+pub(crate) mod journal;
 pub(crate) mod name;
 pub(crate) mod room;
 pub(crate) mod rules;
@@ -22,10 +23,11 @@ use url::Url;
 
 use crate::error::Error;
 use crate::site::cards::Cards;
-use crate::site::claim::{IfClaimed, Tenure, last_number};
+use crate::site::claim::{Claim, Door, IfClaimed, Promise, Tenure, last_number};
 use crate::site::copies::Copies;
 use crate::site::dir::StreamsDir;
 use crate::site::identity::{Claimed, Identity, STORE};
+use crate::site::journal::{Journal, JournalSettings};
 use crate::site::room::{Room, left_of};
 use crate::site::rules::Rules;
 
@@ -44,6 +46,10 @@ pub struct Site {
     pub if_claimed: IfClaimed,
     /// The name of the machine, by which other daemons name this one.
     pub machine: String,
+    /// How other daemons reach this one.
+    pub door: Option<Door>,
+    /// `None` for a store in a directory, which goes with the machine anyway.
+    pub journal: Option<JournalSettings>,
 }
 
 /// A site whose directory this process has.
@@ -51,7 +57,8 @@ pub struct Site {
 pub(crate) struct OpenSite {
     pub(crate) site: Site,
     pub(crate) dir: Arc<StreamsDir>,
-    pub(crate) tenure: Tenure,
+    pub(crate) tenure: Arc<Tenure>,
+    pub(crate) journal: Option<Journal>,
     pub(crate) cards: Cards,
     pub(crate) room: Room,
     pub(crate) copies: Copies,
@@ -98,9 +105,14 @@ impl Site {
             dir.removals()?.iter().try_for_each(|table| dir.end_removal(table))?;
         }
         let (dir, before) = (Arc::new(dir), Claimed { store, namespace: self.namespace.clone(), number });
-        let place = format!("{} on {}", dir.root().display(), self.machine);
+        let claim = self.claim_of(&dir, self.journal.map(|journal| journal.promise(&dir)).transpose()?);
+        let tenure = Arc::new(Tenure::after(before, (Arc::clone(&dir), identity), &self.store, claim));
         Ok(OpenSite {
-            tenure: Tenure::after(before, (Arc::clone(&dir), identity), &self.store, place),
+            journal: self
+                .journal
+                .map(|settings| Journal::open(settings, (&dir, &tenure), clock))
+                .transpose()?,
+            tenure,
             cards: self.cards_of(&self.namespace),
             copies: Copies::new(&self.namespace),
             room: Room::default(),
@@ -111,6 +123,11 @@ impl Site {
             dir,
             site: self,
         })
+    }
+
+    fn claim_of(&self, dir: &StreamsDir, journal: Option<Promise>) -> Claim {
+        let place = format!("{} on {}", dir.root().display(), self.machine);
+        Claim { owner: String::new(), place, journal, door: self.door.clone() }
     }
 
     /// Returns the number of the directory's last claim of this namespace, if it has had one.
@@ -154,6 +171,24 @@ impl Site {
 impl OpenSite {
     pub(crate) fn rules(&self) -> Arc<Rules> {
         Arc::clone(&locked(&self.rules))
+    }
+
+    /// Returns when the journal has all that was changed in a table, if there is a journal.
+    pub(crate) fn pass_journal(&self, table: &str) -> Result<(), Error> {
+        self.journal.iter().try_for_each(|journal| journal.pass(table))
+    }
+
+    /// Returns when the journal has lost the files that a table's log has lost. See [`Journal::purge`].
+    pub(crate) fn purge_journal(&self, table: &str, step: u64) -> Result<(), Error> {
+        self.journal.iter().try_for_each(|journal| journal.purge(table, step))
+    }
+
+    /// Fails if another daemon has taken over while this one stalled. See [`Journal::expect_current`].
+    pub(crate) async fn expect_current(&self) -> Result<(), Error> {
+        match &self.journal {
+            Some(journal) => Box::pin(journal.expect_current()).await,
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

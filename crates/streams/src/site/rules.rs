@@ -1,5 +1,6 @@
 //! `Rules`: what holds for all named streams, unless one has a setting of its own.
 
+use std::fmt;
 use std::time::Duration;
 
 use sealer::Expiry;
@@ -50,6 +51,16 @@ impl Expire {
     /// Returns the table that it is for, or `None` if it is for all.
     pub fn table(&self) -> Option<&str> {
         self.table.as_deref()
+    }
+}
+
+impl fmt::Display for Expire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.table.iter().try_for_each(|table| write!(f, "{table}="))?;
+        match &self.bound {
+            Some(bound) => bound.fmt(f),
+            None => f.write_str("never"),
+        }
     }
 }
 

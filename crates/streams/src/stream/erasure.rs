@@ -47,7 +47,9 @@ impl Stream {
         let Own { named, output } = self.own()?;
         records.sort_unstable();
         records.dedup();
-        let Some(last) = records.last().copied().map(TransId::new) else { return Ok(()) };
+        if records.is_empty() {
+            return Ok(());
+        }
         let (_aligned, log) = (self.aligned()?, self.log().writer()?);
         let rows = log.next_id().get() - 1;
         // A number that no record has yet would erase a later one.
@@ -57,12 +59,7 @@ impl Stream {
         }
         // A truncate would give the numbers to other records.
         log.next_id().previous().map_or(Ok(()), |end| log.finalize(end))?;
-        let mut request = Request {
-            count: records.len() as u64,
-            records,
-            last_in_log: last.map(TransId::get),
-            ..Request::default()
-        };
+        let mut request = Request::of(records);
         request.place_in(log.reader());
         named.erasures.change(|all| {
             if all.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
@@ -149,6 +146,10 @@ impl Stream {
         let end = TransId::new(last)
             .min(log.next_id().previous())
             .map_or(Ok(TransId::FIRST), |last| log.end_file_of(last))?;
+        // Readers, and so the sealer, may get the last records of that file only when the bucket has them.
+        if end > log.next_id() {
+            named.site.pass_journal(&named.table)?;
+        }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
             output.seal_now()?;
@@ -163,6 +164,7 @@ impl Stream {
         }
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
+        named.site.purge_journal(&named.table, end.get())?;
         named.erasures.change(|all| {
             for request in all {
                 request.last_in_log.take_if(|own| *own <= last);
@@ -185,6 +187,8 @@ impl Own {
         let mut records: Vec<u64> = requests.iter().flat_map(|request| &request.records).copied().collect();
         records.sort_unstable();
         let Some(&last) = records.last() else { return Ok(()) };
+        // A successor has to know of an erasure that has begun, or its log would keep the values.
+        self.named.site.pass_journal(&self.named.table)?;
         // One may have been written down a moment ago.
         self.note_erased()?;
         output.seal_now()?;

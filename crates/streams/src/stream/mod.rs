@@ -10,6 +10,7 @@ mod numbers;
 mod pinning;
 mod requests;
 pub(crate) mod settings;
+mod strays;
 pub(crate) mod table;
 pub(crate) mod tending;
 

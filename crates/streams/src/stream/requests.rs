@@ -111,6 +111,16 @@ impl Erasures {
         Ok(())
     }
 
+    /// Adds an erasure of records of a log, which are in order.
+    pub(super) fn add_of(&self, records: Vec<u64>, log: &Reader) -> Result<(), Error> {
+        let mut request = Request::of(records);
+        request.place_in(log);
+        self.change(|all| {
+            all.push(request);
+            Ok(())
+        })
+    }
+
     /// Takes all records up to this one out of the log, because nobody knows which of them were erased.
     pub(super) fn doubt_log_upto(&self, last: u64) -> Result<(), Error> {
         self.change(|all| {
@@ -165,7 +175,17 @@ impl Erasures {
 }
 
 impl Request {
-    fn named(&self) -> impl Iterator<Item = u64> {
+    /// Returns the erasure of some records, which are in order.
+    pub(super) fn of(records: Vec<u64>) -> Request {
+        Request {
+            count: records.len() as u64,
+            last_in_log: records.last().copied(),
+            records,
+            ..Request::default()
+        }
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = u64> {
         self.records.iter().chain(&self.taken_out).copied()
     }
 

@@ -41,6 +41,7 @@ impl Stream {
     /// # Errors
     /// Those of [`Output::snapshot`], also if the store is needed and has been silent for some seconds.
     pub async fn snapshot(&self) -> Result<Dataset, Error> {
+        self.own()?.named.site.expect_current().await?;
         self.for_query(Output::snapshot).await
     }
 

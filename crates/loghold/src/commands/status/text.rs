@@ -89,9 +89,13 @@ fn of_streams(all: &StreamsReport) -> [(&'static str, String); 3] {
     };
     let bytes = show_bytes(all.streams.iter().map(|row| row.bytes).sum());
     let free = all.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
+    let journal = all.journal_behind_ms.map(|behind| {
+        let waits = if all.waits_for_bucket { "answers wait for it" } else { "answers do not wait for it" };
+        format!("; the bucket is {behind} ms behind, and {waits}")
+    });
     [
         ("streams", summary),
-        ("store", format!("{}: {bytes} of tables", all.store)),
+        ("store", format!("{}: {bytes} of tables{}", all.store, journal.unwrap_or_default())),
         ("disk", format!("{}{free}", all.dir)),
     ]
 }

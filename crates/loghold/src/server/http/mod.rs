@@ -32,6 +32,7 @@ mod route;
 mod router;
 mod routes;
 mod settings;
+pub(super) mod standby;
 mod stream_metrics;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::health::trouble::Trouble;
+use crate::server::forward::{FORWARDED, OWNER};
 use crate::server::http::call::Call;
 use crate::server::http::parameters::{Switch, is_on};
 use crate::server::http::reply::{Problem, text};
@@ -25,8 +26,14 @@ pub(super) struct Probing {
     verbose: Option<Switch>,
 }
 
-pub(super) fn live(_: Call, _: Probing) -> std::future::Ready<Result<Response<Body>, Problem>> {
-    std::future::ready(Ok(text("text/plain", "ok\n")))
+pub(super) fn live(call: Call, _: Probing) -> std::future::Ready<Result<Response<Body>, Problem>> {
+    let mut answer = text("text/plain", "ok\n");
+    if call.headers.contains_key(FORWARDED) {
+        answer
+            .headers_mut()
+            .extend(call.api.streams().owner_id().and_then(|id| Some((OWNER, id.parse().ok()?))));
+    }
+    std::future::ready(Ok(answer))
 }
 
 pub(super) fn ready(call: &Call, probing: Probing) -> Result<Response<Body>, Problem> {

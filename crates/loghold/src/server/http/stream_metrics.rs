@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
@@ -10,17 +11,23 @@ use streams::{ConsumerState, Figures, Streams};
 use crate::health::trouble::Trouble;
 use crate::server::http::metrics::{BYTES, SECONDS, Writer, count, gauge};
 
+pub(super) const STANDBY_HELP: &str = "1 while the daemon stands by; it has no other metric then";
+
 #[derive(Debug, Default)]
 pub(super) struct StreamMetrics {
     /// Each stream with its name, and with the number of appends that its log has refused.
     streams: Vec<(String, Figures, u64)>,
     /// The number of current conditions, by stream and code.
     conditions: BTreeMap<(String, String), u64>,
+    journal_behind: Duration,
 }
 
 impl StreamMetrics {
     pub(super) fn of(all: &Streams, troubles: &[Trouble]) -> StreamMetrics {
-        let mut metrics = StreamMetrics::default();
+        let mut metrics = StreamMetrics {
+            journal_behind: all.journal_behind().unwrap_or_default(),
+            ..StreamMetrics::default()
+        };
         for stream in all.named() {
             metrics.streams.push((stream.name().to_owned(), stream.figures(), stream.appends_refused()));
         }
@@ -33,6 +40,11 @@ impl StreamMetrics {
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let help = "How long the oldest change has waited that is not in the bucket";
+        writer.write(&[
+            ("journal_behind", help, SECONDS, &gauge(self.journal_behind.as_secs())),
+            ("standby", STANDBY_HELP, None, &gauge(0)),
+        ])?;
         let help = "Current problems of a named stream, by code; `loghold_condition` counts them too";
         let mut metric = writer.0.encode_descriptor("stream_condition", help, None, MetricType::Gauge)?;
         for ((stream, code), current) in &self.conditions {

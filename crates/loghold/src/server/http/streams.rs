@@ -222,7 +222,12 @@ pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<A
         all.site().ok_or_else(Problem::no_streams)?;
         let (form, body, mut share) = intake::records(&api, &headers, body, bytes_max(client)).await?;
         let append = appending.of(&api, (form, body, &mut share), key).await?;
-        Ok(Created(all.change(To::Name(&stream.unwrap_or_default()), append).await?.into()))
+        let mut appended =
+            Appended::from(all.change_holding(To::Name(&stream.unwrap_or_default()), append, share).await?);
+        if all.holds_answers() {
+            appended.durability = "bucket".into();
+        }
+        Ok(Created(appended))
     };
     appended.await.map_err(Problem::passing)
 }

@@ -127,8 +127,7 @@ impl Caller {
 
     /// Waits for a change that needs a thread.
     pub(super) async fn change<C: Change>(&self, to: To<'_>, change: C) -> Result<C::Done, Error> {
-        let _turn = self.broker.threads.acquire().await;
-        self.broker.streams.change(to, change).await
+        self.broker.streams.change_holding(to, change, self.broker.threads.acquire().await).await
     }
 
     /// Does work that may wait for the disk, or that takes long, in a thread.

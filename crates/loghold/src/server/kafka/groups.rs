@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use budget::Share;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use host::{Clock, locked};
 use kafka_wire::{Code, Described, Joined, Joining, Member, Outcome, Refusal, Response, Topics};
 use streams::{CommitGroup, Error, ForgetGroup, GroupPosition, To};
@@ -16,6 +17,9 @@ use crate::server::kafka::broker::{Caller, each, random, refusal};
 use crate::server::kafka::fetch::EARLIEST;
 use crate::server::kafka::membership::{Group, bytes_of, rebalancing};
 use crate::server::rights::{Rights, Scope};
+
+/// How many topics of one request are committed at a time.
+const COMMITS_MAX: usize = 256;
 
 /// The most groups with members.
 const GROUPS_MAX: usize = 10_000;
@@ -206,8 +210,7 @@ fn of_storage(caller: &Caller, error: Error) -> Refusal {
 /// A committed offset is that of the next record to read, which is the id of the last one that was read.
 pub(super) async fn commit(caller: &Caller, member: &Member, offsets: Topics<i64>) -> Topics<Outcome<()>> {
     let allowed = with_group(caller, &member.group, |group, now| group.expect_may_commit(member, now));
-    let mut topics = Vec::new();
-    for (topic, parts) in offsets {
+    let of_topic = async |(topic, parts): (String, Vec<(i32, i64)>)| {
         let mut outcomes = Vec::new();
         for (number, offset) in parts {
             let committed = async {
@@ -217,7 +220,13 @@ pub(super) async fn commit(caller: &Caller, member: &Member, offsets: Topics<i64
             };
             outcomes.push((number, committed.await));
         }
-        topics.push((topic, outcomes));
+        (topic, outcomes)
+    };
+    // Side by side, so that all of them share one wait for the bucket.
+    let mut topics = Vec::new();
+    let mut left = offsets.into_iter().peekable();
+    while left.peek().is_some() {
+        topics.extend(join_all(left.by_ref().take(COMMITS_MAX).map(&of_topic).collect::<Vec<_>>()).await);
     }
     topics
 }

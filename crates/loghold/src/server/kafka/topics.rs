@@ -58,6 +58,10 @@ pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: b
         let made = async {
             caller.expect_for(Scope::Append, &topic.name)?;
             if streams.find(&topic.name).is_ok() {
+                // Whoever repeats this request takes the refusal for its success, so the bucket has to know the stream.
+                if streams.holds_answers() {
+                    streams.change(To::Name(&topic.name), Make).await.map_err(refusal)?;
+                }
                 return Err(
                     Code::TopicAlreadyExists.because(format!("the topic {} exists already", topic.name))
                 );

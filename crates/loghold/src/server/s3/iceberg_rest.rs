@@ -84,6 +84,11 @@ impl Rest {
         self.answers.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
+    /// Returns whether the key of a request may read the tables of other namespaces.
+    pub(super) fn may_read_all(&self, headers: &HeaderMap) -> bool {
+        self.access(headers).is_ok_and(|(_, rights)| rights.has(Scope::Read))
+    }
+
     async fn answer(self: Arc<Rest>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let known: Vec<HeaderValue> = request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
@@ -275,6 +280,18 @@ impl Rest {
         };
         Ok(json!({"access_token": token, "token_type": "bearer", "expires_in": 3600}))
     }
+}
+
+/// Returns the refusal of a table whose owner cannot be asked. `why` continues a sentence about that daemon.
+pub(super) fn unavailable(namespace: &str, why: &str) -> Response<Body> {
+    let message =
+        format!("the daemon of the namespace {namespace} has the newest rows of this table, and it {why}");
+    let error = json!({"error": {"message": message, "type": "ServiceUnavailableException", "code": 503}});
+    let mut answer = Response::new(whole(error.to_string().into()));
+    *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    answer
 }
 
 /// Some engines take a dot in a name for the end of a level, and send the separator of levels in its place.

@@ -7,6 +7,7 @@ mod directory;
 mod directory_walk;
 mod iceberg_rest;
 mod lists;
+mod others;
 mod source;
 
 use std::net::SocketAddr;
@@ -33,12 +34,13 @@ use crate::server::s3::bucket::OpenBucket;
 use crate::server::s3::dead_copies::OwnCopies;
 pub(super) use crate::server::s3::iceberg_rest::Rest;
 use crate::server::s3::lists::room_for_lists;
+pub(super) use crate::server::s3::others::Others;
 use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The cache's directory, in the first data directory.
-const CACHE_DIR: &str = ".objects";
+pub(super) const CACHE_DIR: &str = ".objects";
 
 /// What stays the same for engines whatever the settings become.
 #[derive(Debug)]

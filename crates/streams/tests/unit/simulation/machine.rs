@@ -28,7 +28,7 @@ pub(super) struct Machine {
 }
 
 #[derive(Debug)]
-struct NoCopies;
+pub(super) struct NoCopies;
 
 impl TableCopies for NoCopies {
     fn forget(&self, _: &str, _: Duration) -> std::io::Result<()> {
@@ -46,6 +46,11 @@ impl World {
         }
     }
 
+    /// Returns the same world for another thread.
+    pub(super) fn sharing(&self) -> World {
+        World { time: self.time.clone(), bucket: self.bucket.clone(), ..World::new() }
+    }
+
     pub(super) fn start(&self, disk: &SimDisk, if_claimed: IfClaimed) -> Result<Machine, Error> {
         // Two logs that begin in the same microsecond could not be told apart.
         self.time.advance(Duration::from_millis(1));
@@ -57,6 +62,8 @@ impl World {
             namespace: "shop".to_owned(),
             if_claimed,
             machine: "simulated".to_owned(),
+            door: None,
+            journal: None,
         };
         let rules = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
         streams.enter_dir(

@@ -1,18 +1,31 @@
 //! Drives named streams on simulated disks: a seed chooses the changes, the steps of the tasks, the faults and the power cuts.
 //! Machines take the namespace from each other, also with old copies of a directory.
 
+mod bucket;
 mod cuts;
+mod failover;
 mod machine;
 mod model;
 mod run;
 
 use host::sim::repetitions;
 
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    number("LOGHOLD_SEED").map_or(0..number("LOGHOLD_SEEDS").unwrap_or(count), |seed| seed..seed + 1)
+}
+
+#[test]
+fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledged_change_counts_once() {
+    for seed in seeds(repetitions(10, 500)) {
+        println!("LOGHOLD_SEED={seed}");
+        failover::Run::new(seed).take(60);
+    }
+}
+
 #[test]
 fn whatever_people_and_machines_do_each_row_is_there_once_under_its_number_and_no_erased_or_removed_one_is() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let all = 0..number("LOGHOLD_SEEDS").unwrap_or(repetitions(12, 150));
-    for seed in number("LOGHOLD_SEED").map_or(all, |seed| seed..seed + 1) {
+    for seed in seeds(repetitions(12, 150)) {
         println!("LOGHOLD_SEED={seed}");
         run::Run::new(seed).take(150);
     }

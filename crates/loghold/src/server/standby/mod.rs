@@ -1,0 +1,146 @@
+//! Standing by: while another daemon has the namespace, this one passes its clients on, and waits to take over.
+//!
+//! It opens no stream, hold or log meanwhile. Its sockets go to the daemon that it becomes, so no connection is refused.
+
+mod probing;
+mod watching;
+
+use std::sync::Arc;
+
+use budget::Budget;
+use host::{Clock, Disk};
+use rustix::process::Signal;
+use streams::{Beginning, Standby};
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+
+use crate::process::exit::{Exit, Outcome};
+use crate::process::stop_signal::{Signals, StopSignal, end_of};
+use crate::server::access::{Credentials, Sockets};
+use crate::server::chosen::Chosen;
+use crate::server::door::{door_of, own_door_of};
+use crate::server::http::standby::answer;
+use crate::server::named::failure_of_start;
+use crate::server::standby::watching::Watching;
+use crate::server::to_owner::{Port, Ports, Route, pass_bytes};
+use crate::terminal::notes::Notes;
+
+/// What a daemon does after it has looked at its namespace.
+pub(super) enum Next {
+    /// It starts. If another daemon comes first, it fails, or begins again to stand by.
+    Start {
+        may_stand_by: bool,
+    },
+    /// It has stood by, and has claimed the namespace.
+    TakeOver(Box<StoodBy>),
+    End(Exit),
+}
+
+/// A standby whose clients are held until the daemon has started.
+pub(super) struct StoodBy {
+    pub(super) sockets: Option<Sockets>,
+    /// A signal that comes during the take-over waits in here.
+    pub(super) stop: StopSignal,
+    /// Whether it has printed its addresses.
+    pub(super) has_reported: bool,
+    own: Arc<Ports>,
+    route: watch::Sender<Route>,
+    running: watch::Sender<()>,
+}
+
+impl StoodBy {
+    /// Stops accepting, and sends the clients that are held to the daemon itself.
+    pub(super) fn hand_over(self) -> StopSignal {
+        drop(self.running);
+        self.route.send_replace(Route::To(self.own));
+        self.stop
+    }
+}
+
+/// Stands by if another daemon has the namespace. `report` is called when clients can first be served.
+pub(super) fn wait(
+    chosen: &Arc<Chosen>,
+    runtime: &Runtime,
+    report: impl Fn(&Sockets) -> Outcome<()>,
+) -> Outcome<Next> {
+    let Some(location) = chosen.location.as_ref().filter(|own| own.has_journal()) else {
+        return Ok(Next::Start { may_stand_by: false });
+    };
+    let credentials = Credentials::read(&chosen.arguments)?;
+    // The streams report a failure.
+    drop(Disk::open(&location.dir));
+    let mut standby =
+        match Standby::begin(&location.site(chosen, None)?, &Clock::system()).map_err(failure_of_start)? {
+            Beginning::Alone => return Ok(Next::Start { may_stand_by: false }),
+            Beginning::First => return Ok(Next::Start { may_stand_by: true }),
+            Beginning::Standby(standby) if !standby.can_follow() => {
+                return Err(failure_of_start(standby.refusal()));
+            }
+            Beginning::Standby(standby) => *standby,
+        };
+    let sockets = Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings))?;
+    standby.set_door(door_of(chosen, &sockets));
+    runtime.block_on(stand_by(standby, (chosen, Arc::new(credentials)), sockets, report))
+}
+
+async fn stand_by(
+    standby: Standby,
+    (chosen, credentials): (&Arc<Chosen>, Arc<Credentials>),
+    sockets: Sockets,
+    report: impl Fn(&Sockets) -> Outcome<()>,
+) -> Outcome<Next> {
+    let (mut stop, mut hangups) = (StopSignal::listen()?, Signals::listen(&[Signal::HUP])?);
+    let (route, running) = (
+        watch::Sender::new(Route::Held("the owner has not answered yet".to_owned(), None)),
+        watch::Sender::new(()),
+    );
+    let ([engines, operators, kafka], budget) = (sockets.listeners()?, Budget::new(chosen.memory()));
+    for (listener, port) in [(engines, Port::Engines), (kafka, Port::Kafka)] {
+        tokio::spawn(pass_bytes(
+            listener,
+            (route.subscribe(), port),
+            (running.subscribe(), budget.connections),
+        ));
+    }
+    let (server, shared, end) = (
+        credentials.server(&budget),
+        (Arc::clone(&credentials), route.subscribe()),
+        end_of(running.subscribe()),
+    );
+    let answering = tokio::spawn(async move {
+        let Some(listener) = operators else { return };
+        server
+            .serve_peers(listener, move |request, address| answer(shared.clone(), request, address), end)
+            .await;
+    });
+    let (notes, mut has_reported) = (Notes::new(&chosen.settings), false);
+    let on_duty = || if std::mem::replace(&mut has_reported, true) { Ok(()) } else { report(&sockets) };
+    let reloads = async {
+        loop {
+            hangups.received().await;
+            let read = Credentials::read(&chosen.arguments).map(|newer| credentials.replace(newer));
+            notes.say(&read.map_or_else(
+                |failure| failure.message,
+                |()| "token and certificate were read again".to_owned(),
+            ));
+        }
+    };
+    let mut watching =
+        Box::pin(Watching::new(standby, (chosen, door_of(chosen, &sockets)), &route).until_claimed(on_duty));
+    let stopped = tokio::select! {
+        claimed = &mut watching => claimed.map(|()| None)?,
+        exit = stop.received() => Some(exit),
+        () = reloads => None,
+    };
+    if let Some(exit) = stopped {
+        // The watching is not polled any more, and is kept because the requests that are under way need its connections.
+        drop(running);
+        sockets.refuse();
+        drop(answering.await);
+        return Ok(Next::End(if exit == Exit::Terminated { Exit::Done } else { exit }));
+    }
+    drop(watching);
+    notes.say("taking the namespace over");
+    let own = Arc::new(Ports::of(&own_door_of(chosen, &sockets), chosen));
+    Ok(Next::TakeOver(Box::new(StoodBy { sockets: Some(sockets), stop, has_reported, own, route, running })))
+}

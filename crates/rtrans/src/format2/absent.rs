@@ -1,0 +1,78 @@
+//! Data files that are absent: their bytes are somewhere else, and a short *stand-in* has their name until somebody reads them.
+//!
+//! A stand-in has the head of the file, so the log knows which records it has. The last file of a log is never absent.
+
+use std::path::Path;
+use std::{fmt, io};
+
+use host::{Disk, File, Map};
+
+use super::segment_head::SEGMENT_HEAD_BYTES;
+use crate::bytes::u64_at;
+use crate::error::Error;
+
+const MARK: &[u8; 8] = b"LOGHAWAY";
+
+/// A head, the mark, and the length of the file. No data file is as short.
+const STAND_IN_BYTES: usize = SEGMENT_HEAD_BYTES + 16;
+
+/// A fetched file has this name until it is whole.
+pub(crate) const FETCHED: &str = "fetched";
+
+/// Knows the bytes of the absent files of one log.
+pub trait AbsentFiles: fmt::Debug + Send + Sync {
+    /// Writes the bytes of the data file that begins with this head.
+    ///
+    /// # Errors
+    /// If they cannot be had now. The reader gets the error, and may try again.
+    fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()>;
+}
+
+/// Returns the content of a file that stands in for a data file with this head and length.
+pub fn stand_in(head: &[u8], len: u64) -> Vec<u8> {
+    [head, MARK, &len.to_le_bytes()].concat()
+}
+
+fn len_in(bytes: &[u8; STAND_IN_BYTES]) -> Option<u64> {
+    u64_at(bytes, SEGMENT_HEAD_BYTES + MARK.len())
+        .filter(|_| bytes.split_at(SEGMENT_HEAD_BYTES).1.starts_with(MARK))
+}
+
+pub(super) fn is_stand_in(map: &Map) -> bool {
+    let mut bytes = [0; STAND_IN_BYTES];
+    map.len() == STAND_IN_BYTES as u64 && map.read_exact_at(&mut bytes, 0).is_ok() && len_in(&bytes).is_some()
+}
+
+/// Returns the length of a data file, and whether it is absent.
+pub(super) fn measure(disk: &Disk, path: &Path) -> Result<(u64, bool), Error> {
+    let (len, mut bytes) = (disk.stat(path)?.len, [0; STAND_IN_BYTES]);
+    if len == STAND_IN_BYTES as u64 {
+        disk.open_file(path)?.read_exact_at(&mut bytes, 0)?;
+    }
+    Ok(len_in(&bytes).map_or((len, false), |len| (len, true)))
+}
+
+/// The error is not one of damage, because readers pass over damaged records.
+pub(super) fn error_of(path: &Path) -> Error {
+    let what = format!("{} is only in the bucket: read these records through the daemon", path.display());
+    io::Error::new(io::ErrorKind::NotConnected, what).into()
+}
+
+pub(super) fn is_error_of_absence(error: &Error) -> bool {
+    matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::NotConnected)
+}
+
+/// Writes a file from its beginning.
+pub(super) struct Filling<'a>(pub(super) &'a File, pub(super) u64);
+
+impl io::Write for Filling<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all_at(bytes, self.1)?;
+        self.1 += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Fetches the old files of a log from the journal, when somebody reads their records.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use chunk_store::Store;
+use host::locked;
+use rtrans::AbsentFiles;
+
+use crate::error::Error;
+use crate::site::dir::STREAMS;
+use crate::site::journal::image::Image;
+use crate::site::journal::shelf::Shelf;
+
+/// The files of all logs of an image.
+#[derive(Clone, Debug)]
+pub(crate) struct OldFiles {
+    pub(super) shelf: Shelf,
+    pub(super) image: Arc<Mutex<Image>>,
+    /// Held while an extent is in memory, so that many consumers take no more than one.
+    pub(super) turn: Arc<Mutex<()>>,
+}
+
+#[derive(Debug)]
+struct OfLog(OldFiles, String);
+
+impl OldFiles {
+    /// Reads the journal of a daemon that may be running.
+    pub(crate) fn read(store: &Store, namespace: &str) -> Result<OldFiles, Error> {
+        let shelf = Shelf::new(store, namespace, 1)?;
+        let after = shelf.list()?.base().map_or(0, |base| base.place().0) + 1;
+        let image = shelf.read(after, &|| ())?.unwrap_or_default().image;
+        Ok(OldFiles { shelf, image: Arc::new(Mutex::new(image)), turn: Arc::default() })
+    }
+
+    pub(crate) fn of(&self, table: &str) -> Arc<dyn AbsentFiles> {
+        Arc::new(OfLog(self.clone(), format!("{STREAMS}/{table}")))
+    }
+}
+
+impl AbsentFiles for OfLog {
+    fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()> {
+        let OfLog(OldFiles { shelf, image, turn }, folder) = self;
+        let file = locked(image).log(folder).and_then(|log| log.files.get(&number).cloned());
+        let unknown = || {
+            io::Error::other(
+                "old records are only in the journal, which has not been read yet or has lost them",
+            )
+        };
+        for extent in file.filter(|file| file.head.0 == head).ok_or_else(unknown)?.extents {
+            let _turn = locked(turn);
+            let failed =
+                |error| io::Error::other(format!("old records cannot be fetched from the bucket: {error}"));
+            into.write_all(&shelf.get_extent(extent).map_err(failed)?)?;
+        }
+        Ok(())
+    }
+}

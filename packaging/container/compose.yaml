@@ -1,0 +1,32 @@
+# Loghold with MinIO as its store. The daemon has no volume, because the bucket has all that it has acknowledged.
+#
+# export LOGHOLD_TOKEN=$(openssl rand -hex 32) LOGHOLD_CATALOG_KEY=analyst:$(openssl rand -hex 32) MINIO_PASSWORD=$(openssl rand -hex 32)
+# docker compose -f packaging/container/compose.yaml up
+services:
+  minio:
+    image: quay.io/minio/minio:RELEASE.2025-01-20T14-49-07Z
+    # MinIO takes a folder of its disk for a bucket.
+    entrypoint: [sh, -c, "mkdir -p /data/lake && exec minio server /data --address :9100"]
+    environment:
+      MINIO_ROOT_USER: loghold
+      MINIO_ROOT_PASSWORD: ${MINIO_PASSWORD:?}
+    volumes: ["lake:/data"]
+  loghold:
+    build: {context: ../.., dockerfile: packaging/container/Containerfile}
+    depends_on: [minio]
+    restart: unless-stopped
+    environment:
+      LOGHOLD_STREAMS_STORE: s3://lake/tables
+      LOGHOLD_ACK: bucket
+      AWS_ENDPOINT_URL: http://minio:9100
+      AWS_ALLOW_HTTP: "true"
+      AWS_REGION: us-east-1
+      AWS_ACCESS_KEY_ID: loghold
+      AWS_SECRET_ACCESS_KEY: ${MINIO_PASSWORD:?}
+    secrets: [keys, token]
+    ports: ["127.0.0.1:9000:9000", "127.0.0.1:9092:9092", "127.0.0.1:9700:9700"]
+secrets:
+  keys: {environment: LOGHOLD_CATALOG_KEY}
+  token: {environment: LOGHOLD_TOKEN}
+volumes:
+  lake: {}
