@@ -142,8 +142,10 @@ def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_
     with machines(idle) as (_, other, addresses):
         idle.serve(*STORE, "--seal-after", "100ms")
         send(idle, "orders", 1, 2.5)
+        idle.kill()
         refused = other.run("serve", other.place / "data", *STORE, *addresses, code=8).stderr
         assert str(idle.place / "data") in refused and "--namespace" in refused and "--take-over" in refused
+        idle.serve("--seal-after", "100ms")
         other.serve(*STORE, *addresses, "--namespace", "edge", "--seal-after", "100ms")
         send(other, "orders", 7)
         for daemon in (idle, other):

@@ -54,6 +54,10 @@ def test_kafkas_clients_have_the_same_patterns(idle: Daemon) -> None:
     assert kcat(SHOP, "-Pt", "orders").returncode == 0 and kcat(SHOP, "-Pt", "salaries").returncode != 0
     assert kcat(SALES, "-Cet", "orders").stdout.splitlines() == ['{"n":1}', '{"n":2}']
     assert kcat(SALES, "-Cet", "salaries").stdout == ""
+    from_start = ("-Xauto.offset.reset=earliest", "-e", "-G")
+    assert kcat(ADMIN, *from_start, "payroll", "salaries").stdout
+    assert "authorization failed" in kcat(SALES, *from_start, "payroll", "orders").stderr
+    assert kcat(SALES, *from_start, "reports", "orders").stdout.splitlines() == ['{"n":1}', '{"n":2}']
 
 
 def test_a_key_reads_only_the_tables_and_files_of_its_patterns(idle: Daemon) -> None:

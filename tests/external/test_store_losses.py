@@ -71,11 +71,14 @@ def test_a_follower_keeps_failing_while_it_tries_again(stream: Streaming) -> Non
 
 
 def test_a_damaged_table_of_another_daemon_is_told_until_it_is_mended(stream: Streaming) -> None:
-    store = stream.place / "shared"
+    (store := stream.place / "shared").mkdir()
     stream.serve_alone(stream.place / "eu", "--store", store, "--namespace", "eu", "--seal-after", "1ms", "--kafka", "off")
     stream.operator.ask("/v1/streams/a/records", 201, "POST", '{"n":1}')
     until((store / "eu/a/epochs/recent").exists, "the first epoch has begun")
     stream.stop()
+    assert (store / "eu").stat().st_mode & 0o077 == 0
+    # An earlier program does not say where it listens, so its tables are served from the store.
+    max(store.glob("_claims/eu/*.json")).write_text('{"owner":"1","place":"elsewhere"}')
     epoch = max(store.glob("eu/a/epochs/0*"))
     whole = shutil.copy(epoch, stream.place / "whole")
     epoch.write_text("damaged")

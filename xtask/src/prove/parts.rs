@@ -53,6 +53,7 @@ pub(super) const SHORT: &[Part] = &[
     Part { name: "repetitions of faults", minutes: 4, needs: &[], tests: Tests::Repeating, variables: &[] },
     Part { name: "timers", minutes: 1, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
         name: "older engines",
         minutes: 2,
@@ -67,7 +68,6 @@ pub(super) const SHORT: &[Part] = &[
 /// comment means that the tests run 4 times as often as the count says, for example once for each format and file
 /// system.
 pub(super) const LONG: &[Part] = &[
-    Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
         name: "released interface",
         minutes: 20,

@@ -28,7 +28,7 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
         }
         Concern::LogFull => (
             "log_full",
-            "Make room on the disk, for example with `loghold stream set NAME expire=SIZE keep=SIZE` or `loghold stream rm NAME`. No acknowledged record is lost, and appends then work again.",
+            "Make room on the disk, for example with `loghold stream rm NAME`, or with `loghold stream set NAME expire=SIZE keep=SIZE` while a little is free. No acknowledged record is lost, and appends then work again.",
         ),
         Concern::LogNotTrimmed => {
             ("log_not_trimmed", "Remove the cause, such as another process that writes the log.")

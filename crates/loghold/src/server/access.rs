@@ -75,7 +75,8 @@ fn tls_of(arguments: &ServeArguments) -> Outcome<Option<ServerConfig>> {
 fn read_token(file: &Path) -> Outcome<Tokens> {
     let text = String::from_utf8(read_text(file, FILE_BYTES_MAX)?).unwrap_or_default();
     Tokens::parse(&text).map_err(|what| {
-        Failure::usage(format!("{} {what}", shown(file))).hint("`openssl rand -hex 32` makes one")
+        Failure::usage(format!("{} {what}", shown(file)))
+            .hint("a line is TOKEN, or TOKEN name=NAME and scopes; `openssl rand -hex 32` makes a token")
     })
 }
 

@@ -127,8 +127,8 @@ fn start(runtime: &Runtime) -> Outcome<Exit> {
         }
         if !has_reported {
             report(&chosen, &sockets)?;
+            say(&supervisor.daemon, &sockets);
         }
-        say(&supervisor.daemon, &sockets);
         let listeners = sockets.listeners()?;
         drop(sockets);
         Outcome::Ok(serve(supervisor, listeners, (stop, hangups)).await)

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use host::Disk;
 use streams::{Ack, Door, Expire, Identity, IfClaimed, Site, Streams, TableCopies, table_of};
 use url::Url;
 
@@ -103,9 +104,18 @@ impl Location {
 
     /// Opens the streams. It blocks the thread.
     pub(super) fn enter(&self, chosen: &Chosen, door: Door, streams: &Streams) -> Outcome<()> {
+        let was_known =
+            Identity::of(&self.dir).is_ok_and(|known| known.is_some_and(|known| known.claim.is_some()));
         streams
             .enter(self.site(chosen, Some(door))?, chosen.arguments.rules(&chosen.settings.given))
-            .map_err(failure_of_start)
+            .map_err(failure_of_start)?;
+        // A store that people have made may be open to all users, so a new namespace gets a private folder in it.
+        let store =
+            self.store.as_ref().and_then(|url| url.to_file_path().ok()).filter(|_| !self.has_journal());
+        if let Some(store) = store.filter(|store| Disk::open_existing(store).is_ok() && !was_known) {
+            Disk::open(&store.join(&self.namespace))?;
+        }
+        Ok(())
     }
 }
 

@@ -163,7 +163,9 @@ impl Site {
             );
             return Err(Error::Invalid(what));
         }
-        tracing::warn!("remove {shown}/{STORE} now: nothing reads it any more, and no erasure reaches it");
+        tracing::warn!(
+            "remove {shown}/{STORE} once this start has succeeded: nothing reads it then, and no erasure reaches it"
+        );
         Ok(None)
     }
 }

@@ -137,6 +137,15 @@ fn stored(caller: &Caller) -> Vec<String> {
     streams.groups().into_iter().filter(|group| rights.has(Scope::Read) || has_own(group)).collect()
 }
 
+/// Returns whether a group has offsets, and none that the caller may read. As a member, it would keep the group's own clients out.
+/// It blocks the thread.
+fn is_of_others(caller: &Caller, group: &str) -> bool {
+    let (streams, rights) = (&caller.broker.streams, &caller.sender.rights);
+    let mut read = streams.named();
+    read.retain(|stream| matches!(streams.position_of_group(group, stream.name()), Ok(Some(_))));
+    !read.is_empty() && !read.iter().any(|stream| rights.has_for(Scope::Read, stream.name()))
+}
+
 /// Waits for the other members. If the same member asks again meanwhile, only that request gets the answer.
 async fn wait<T>(caller: &Caller, group: &str, mut answer: Receiver<Outcome<T>>) -> Outcome<T> {
     loop {
@@ -158,6 +167,15 @@ pub(super) async fn join(caller: &Caller, joining: Joining) -> Outcome<Joined> {
     if is_crowded(&mut locked(&caller.broker.groups)) {
         return Err(caller
             .told(Code::GroupMaxSizeReached.because(format!("{GROUPS_MAX} groups have members already"))));
+    }
+    let group = name.clone();
+    if !caller.sender.rights.has(Scope::Read)
+        && caller.in_thread(move |caller| is_of_others(caller, &group)).await
+    {
+        let why = format!(
+            "the group {name:?} has offsets only in streams that this token may not read: choose another name"
+        );
+        return Err(caller.told(Code::GroupAuthorizationFailed.because(why)));
     }
     let client: String = caller.client.chars().take(100).collect();
     let (id, from) = (format!("{client}-{:016x}", random()), (client, format!("/{}", caller.peer)));

@@ -114,7 +114,13 @@ async fn stand_by(
             .await;
     });
     let (notes, mut has_reported) = (Notes::new(&chosen.settings), false);
-    let on_duty = || if std::mem::replace(&mut has_reported, true) { Ok(()) } else { report(&sockets) };
+    let on_duty = || {
+        if !std::mem::replace(&mut has_reported, true) {
+            report(&sockets)?;
+            notes.say("clients can use these addresses like those of the owner; ^C stops");
+        }
+        Ok(())
+    };
     let reloads = async {
         loop {
             hangups.received().await;

@@ -11,6 +11,7 @@ use crate::log::copied::Version;
 use crate::site::claim::Ack;
 use crate::site::dir::STREAMS;
 use crate::site::journal::capture::{Capture, Look};
+use crate::site::journal::image::Image;
 use crate::site::journal::marks::Skipped;
 use crate::site::journal::object::{Draft, List, Name};
 use crate::site::journal::pen::Pen;
@@ -29,6 +30,9 @@ const ENTRIES_MIN: u64 = 20;
 /// The small files of a stream whose log changes are read again after this time, because other programs may write some.
 const FILES_EVERY: Duration = Duration::from_secs(5);
 
+/// How often the bucket is asked whether it still has the last list.
+const LIST_EVERY: Duration = Duration::from_mins(1);
+
 #[derive(Debug)]
 pub(super) struct Shipper {
     shared: Arc<Shared>,
@@ -38,6 +42,7 @@ pub(super) struct Shipper {
     is_joined: bool,
     /// The number of the last list of this claim. Without one, its entries do not count.
     listed: Option<u64>,
+    list_seen_at: Duration,
     /// The entry after which the next checkpoint is due, and the bytes that it has to copy.
     due_at: u64,
     shared_bytes: u64,
@@ -67,6 +72,7 @@ impl Shipper {
             pen,
             is_joined,
             listed,
+            list_seen_at: shared.clock.monotonic(),
             due_at: ENTRIES_MIN,
             shared_bytes,
             known,
@@ -182,6 +188,7 @@ impl Shipper {
         shared.marks.expect_going_on().and_then(|()| shared.tenure.expect_not_lost())?;
         self.join(shared.before, IfBehind::GiveUp)?;
         let pen = self.pen()?;
+        self.begin_anew_if_removed(&pen)?;
         // The entry of a round that has failed may be in the bucket now, and has to be checked even if nothing is new.
         let is_asked =
             shared.marks.read(|state| state.is_wanted() || state.failure.is_some()) || self.listed.is_none();
@@ -211,6 +218,27 @@ impl Shipper {
         }
         self.touched.retain(|table| skipped.contains_key(table));
         Ok(has_entry.then(|| Arc::new(skipped)))
+    }
+
+    /// If somebody has removed the journal, its later entries count for nothing. The next round then copies the whole directory.
+    fn begin_anew_if_removed(&mut self, pen: &Mutex<Pen>) -> Result<(), Error> {
+        let (shared, now) = (&*self.shared, self.shared.clock.monotonic());
+        let is_put = shared.marks.read(|state| !state.is_sweeping && state.sweep_failure.is_none());
+        let Some(number) =
+            self.listed.filter(|_| is_put && now.saturating_sub(self.list_seen_at) >= LIST_EVERY)
+        else {
+            return Ok(());
+        };
+        let mut pen = locked(pen);
+        if !shared.shelf.has(Name::List(pen.claim, number))? {
+            shared.expect_own().and_then(|()| pen.settle())?;
+            tracing::warn!("somebody has removed the journal, so the directory is copied to the bucket anew");
+            *locked(&shared.image) = Image::default();
+            self.touched.extend(shared.dir.removals()?.into_iter().chain([String::new()]));
+            (self.listed, self.known, self.uploaded) = Default::default();
+        }
+        self.list_seen_at = now;
+        Ok(())
     }
 
     fn capture(&mut self, pen: &Mutex<Pen>) -> Result<Captured, Error> {

@@ -335,6 +335,18 @@ impl Run {
         }
     }
 
+    /// Somebody removes the journal beside a running owner, which then dies.
+    pub(super) fn lose_journal(mut self) {
+        for uid in 1..4 {
+            self.insist((0, Wish::Append { uid }));
+        }
+        locked(&self.bucket.objects)
+            .retain(|name, _| !name.starts_with("_journal") && !name.starts_with("_logs"));
+        self.world.time.advance(Duration::from_mins(1));
+        self.insist((0, Wish::Append { uid: 4 }));
+        self.finish();
+    }
+
     fn finish(mut self) {
         self.bucket.deliver();
         self.owner.machine.disk.crash();

@@ -24,6 +24,11 @@ fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledg
 }
 
 #[test]
+fn an_owner_writes_its_journal_anew_if_somebody_has_removed_it() {
+    failover::Run::new(1).lose_journal();
+}
+
+#[test]
 fn whatever_people_and_machines_do_each_row_is_there_once_under_its_number_and_no_erased_or_removed_one_is() {
     for seed in seeds(repetitions(12, 150)) {
         println!("LOGHOLD_SEED={seed}");
