@@ -116,24 +116,50 @@ def test_without_the_promise_a_death_needs_a_person_and_the_loser_keeps_its_reco
     assert column(first, "default.a", "n") == [1, 3, 2] and "the journal lacked 1 record" in first.said()
 
 
-def test_a_log_that_the_disk_has_lost_comes_back_from_the_journal(members: list[Member]) -> None:
-    first = members[0]
-    first.join(*HELD)
-    send(first, "a", 1, 2)
+@pytest.mark.parametrize("ack", ["disk", "bucket"])
+def test_a_log_that_the_disk_has_lost_or_damaged_comes_back_from_the_journal(members: list[Member], ack: str) -> None:
+    first, harms = members[0], {"gone": None, "cut": lambda data: data[:100], "changed": lambda data: data.replace(b"precious", b"precioux"), "empty": None}
+    first.join("--ack", ack)
+    for stream in [*harms, "well"]:
+        first.post(stream, b'{"n":1}\n{"n":2,"text":"precious"}')
+    until(lambda: first.ask("/v1/streams")["journal_behind_ms"] == 0, "the journal has all")
     first.kill()
-    shutil.rmtree(first.place / "data/streams/a/log")
+    shutil.rmtree(first.place / "data/streams/gone/log")
+    for stream in ("cut", "changed", "empty"):
+        file = first.place / f"data/streams/{stream}/log/0/data.0"
+        file.write_bytes(harm(file.read_bytes())) if (harm := harms[stream]) else file.unlink()
+    first.join("--ack", ack)
+    assert "changed cut empty gone" in first.said() and "gone well" not in first.said()
+    first.stop()
+    first.lose()
+    first.join("--ack", ack)
+    for stream in harms:
+        assert send(first, stream, 3)["first"] == 3 and column(first, f"default.{stream}", "n") == [1, 2, 3]
+
+
+@pytest.mark.parametrize("damaged", ["entry", "part", "list"])
+def test_damage_in_the_journal_stops_a_start_and_the_last_owner_mends_it(members: list[Member], damaged: str) -> None:
+    first, second, _ = members
     first.join(*HELD)
-    assert send(first, "a", 3)["first"] == 3 and column(first, "default.a", "n") == [1, 2, 3]
-
-
-def test_a_damaged_entry_stops_the_start_and_is_named(members: list[Member]) -> None:
-    first = members[0]
+    first.stop()
     first.join(*HELD)
     first.post("a", b'{"text":"precious"}')
-    first.lose()
+    if damaged == "part":
+        send(first, "removed", 1)
+        first.ask("/v1/streams/removed", method="DELETE")
+    first.kill()
     [(name, body)] = [(name, body) for name, body in journal(first).items() if b"precious" in body]
-    first.way.minio.put("shared", name, body.replace(b"precious", b"precioux"))
-    assert name.removeprefix("tables/") in first.run("serve", first.place / "data", *first.options("--take-over"), code=5).stderr
+    if damaged == "list":
+        first.way.minio.client().delete_object(Bucket="shared", Key=max(name for name in journal(first) if name.endswith("-list")))
+    else:
+        first.way.minio.put("shared", name, body.replace(b"precious", b"precioux"))
+    refusal = second.run("serve", second.place / "data", *second.options("--take-over"), code=5).stderr
+    assert ("the list before it is missing" if damaged == "list" else name.removeprefix("tables/")) in refusal
+    first.join(*HELD, "--take-over")
+    first.stop()
+    first.lose()
+    first.join(*HELD)
+    assert column(first, "default.a", "text") == ["precious"]
 
 
 @pytest.mark.waits

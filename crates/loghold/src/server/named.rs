@@ -113,7 +113,7 @@ impl Location {
         let store =
             self.store.as_ref().and_then(|url| url.to_file_path().ok()).filter(|_| !self.has_journal());
         if let Some(store) = store.filter(|store| Disk::open_existing(store).is_ok() && !was_known) {
-            Disk::open(&store.join(&self.namespace))?;
+            Disk::open(&store.join(&self.namespace)).map_err(streams::Error::from)?;
         }
         Ok(())
     }

@@ -136,6 +136,14 @@ impl Image {
     }
 }
 
+impl LogImage {
+    /// Returns whether a start can do without the bytes of a file. A log reads its last file when it is opened, and each one
+    /// before a gap in the numbers.
+    pub(super) fn may_lack(&self, number: u64, file: &DataFile) -> bool {
+        self.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared)
+    }
+}
+
 impl DataFile {
     /// Returns how many of its bytes the journal has.
     pub(super) fn end(&self) -> u64 {

@@ -91,3 +91,13 @@ pub(super) fn continues(disk: &Disk, folder: &str, file: &DataFile) -> bool {
         .and_then(|opened| edge_at(&opened, file.end()))
         .is_ok_and(|edge| edge == file.edge)
 }
+
+/// Returns whether a disk's file has all bytes that the journal has of it.
+pub(super) fn has_all(disk: &Disk, folder: &str, file: &DataFile) -> bool {
+    open(disk, folder, file).is_ok_and(|opened| {
+        file.placed().all(|(at, extent)| {
+            let mut bytes = vec![0; usize::try_from(extent.len).unwrap_or(0)];
+            opened.read_exact_at(&mut bytes, at).is_ok() && crc32fast::hash(&bytes) == extent.crc
+        })
+    })
+}

@@ -28,6 +28,9 @@ pub(super) enum Name {
 pub(super) struct Entry {
     pub(super) claim: u64,
     pub(super) number: u64,
+    /// Whether its claim had put a list before it, so that the loss of that list shows.
+    #[serde(default)]
+    pub(super) is_listed: bool,
     pub(super) edits: Vec<Edit>,
 }
 
@@ -149,7 +152,8 @@ mod tests {
             Ok(())
         };
         let extent = draft.add((Source(1, 2, 0), true), 5, fill).unwrap();
-        let object = draft.finish(&Entry { claim: 1, number: 2, edits: Vec::new() }).to_vec();
+        let object =
+            draft.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }).to_vec();
         let is_read = |object: &[u8]| decode::<Entry>(object).is_ok() && bytes_of(extent, object).is_some();
         assert!(is_read(&object));
         for place in 0..object.len() {

@@ -23,12 +23,22 @@ pub(super) struct Pen {
     put_at: Duration,
     /// What the directory notes before each entry. `None` while it is not yet what the journal says.
     pub(super) is_covered: Option<bool>,
+    /// Whether the bucket has a list of this claim.
+    pub(super) is_listed: bool,
 }
 
 impl Pen {
     pub(super) fn new(shared: &Arc<Shared>, claim: u64) -> Pen {
         let put_at = shared.clock.monotonic();
-        Pen { shared: Arc::clone(shared), claim, last: 0, unsure: None, put_at, is_covered: None }
+        Pen {
+            shared: Arc::clone(shared),
+            claim,
+            last: 0,
+            unsure: None,
+            put_at,
+            is_covered: None,
+            is_listed: false,
+        }
     }
 
     /// Returns a part of the next entry.
@@ -50,7 +60,7 @@ impl Pen {
     /// Puts the next entry. The one before must be settled.
     pub(super) fn put(&mut self, draft: Draft, edits: Vec<Edit>) -> Result<(), Error> {
         assert!(self.unsure.is_none(), "an entry is settled before the next one is made");
-        let entry = Entry { claim: self.claim, number: self.last + 1, edits };
+        let entry = Entry { claim: self.claim, number: self.last + 1, is_listed: self.is_listed, edits };
         if let Some(is_covered) = self.is_covered {
             Standing { end: (entry.claim, entry.number), is_covered }.save(self.shared.dir.disk())?;
         }

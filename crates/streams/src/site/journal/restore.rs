@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use host::{Disk, if_there};
+use rtrans::{Reader, TransId};
 
 use crate::error::Error;
 use crate::site::dir::{GROUPS, LOG, REMOVED, STREAMS, StreamsDir};
@@ -21,13 +22,27 @@ const STAGING: &str = "restoring";
 /// With more files than this, one sync of the file system is quicker than one for each.
 const SYNCS_MAX: usize = 512;
 
-/// Returns the tables of an image whose logs the directory has lost, or has only in an older state.
-pub(super) fn lacking(dir: &StreamsDir, image: &Image) -> Result<Vec<String>, Error> {
+/// The last bytes of a file, which a start compares with the journal, have no more records than this.
+const EDGE_RECORDS: u64 = 1024;
+
+/// Returns the tables of an image whose logs the directory has lost or damaged, or has only in an older state.
+///
+/// A directory that the journal covers has nothing to lose, so any difference counts. Another one may have trimmed or replaced a log
+/// since its last entry.
+pub(super) fn lacking(dir: &StreamsDir, image: &Image, is_covered: bool) -> Result<Vec<String>, Error> {
     let removed = dir.removals()?;
     let is_behind = |table: &str, folder: &str, log: &LogImage| {
         let last = log.files.values().next_back();
+        if is_covered {
+            return !last.is_some_and(|last| local::has_all(dir.disk(), folder, last));
+        }
+        let is_whole = |own: Reader| {
+            let first = TransId::new(log.next.saturating_sub(EDGE_RECORDS))
+                .map_or(own.first_id(), |near| near.max(own.first_id()));
+            own.next_id().get() >= log.next && own.scan(first..).all(|record| record.is_ok())
+        };
         !last.is_some_and(|last| local::continues(dir.disk(), folder, last))
-            && dir.home_of(table, table).reader().map_or(true, |own| own.next_id().get() < log.next)
+            && !dir.home_of(table, table).reader().is_ok_and(is_whole)
     };
     let lacking = tables_of(image).filter(|(table, folder)| {
         !removed.iter().any(|gone| gone == table)
@@ -139,8 +154,7 @@ impl Staging<'_> {
         for (number, file) in &log.files {
             let path = place.join(&file.path);
             let created = self.create(path.clone())?;
-            // A log reads its last file when it is opened, and each one before a gap in the numbers.
-            if log.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared) {
+            if log.may_lack(*number, file) {
                 created.write_all_at(&rtrans::stand_in(&file.head.0, file.len), 0)?;
                 continue;
             }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::error::Error;
 use crate::site::claim;
 use crate::site::journal::image::{Extent, Image, Source};
-use crate::site::journal::object::{Entry, List, MAGIC, Name, decode};
+use crate::site::journal::object::{Entry, List, MAGIC, Name, bytes_of, decode};
 use crate::threads::map_in;
 
 /// A request that takes longer is sent again. It has to be well below the silence after which a standby takes over.
@@ -128,6 +128,11 @@ impl Shelf {
                 return Ok(None);
             }
         }
+        if let Some(later) = self.last_listed(&listing, own)?.filter(|later| *later > claim) {
+            return Err(
+                self.damaged(Name::Entry(later, listing.last_of(later)), "the list before it is missing")
+            );
+        }
         let (list, _): (List, _) = self.decoded(base)?;
         if list.claim != claim || base == Name::List(claim, base.place().1) && list.number != base.place().1 {
             return Err(self.damaged(base, "it says that it is another list"));
@@ -155,6 +160,40 @@ impl Shelf {
             }
         }
         Ok(Some(found))
+    }
+
+    /// Returns the last claim that has put a list, whether or not that is still there.
+    pub(super) fn last_listed(&self, listing: &Listing, own: u64) -> Result<Option<u64>, Error> {
+        let Some(first) = listing.base().map(|base| base.place().0) else { return Ok(None) };
+        for claim in (first + 1..own)
+            .rev()
+            .filter(|claim| listing.0.contains(&Name::Entry(*claim, listing.last_of(*claim))))
+        {
+            if self.decoded::<Entry>(Name::Entry(claim, listing.last_of(claim)))?.0.is_listed {
+                return Ok(Some(claim));
+            }
+        }
+        Ok(Some(first))
+    }
+
+    /// Fails if an empty directory could not begin with this journal.
+    pub(super) fn verify(&self, found: &Found, pulse: &(dyn Fn() + Sync)) -> Result<(), Error> {
+        let mut needed: BTreeMap<Source, Vec<Extent>> = BTreeMap::new();
+        for log in found.image.0.values().filter_map(|folder| folder.log.as_ref()) {
+            let files = log.files.iter().filter(|(number, file)| !log.may_lack(**number, file));
+            files
+                .flat_map(|(_, file)| &file.extents)
+                .for_each(|extent| needed.entry(extent.source).or_default().push(*extent));
+        }
+        let verify = |(source, extents): &(Source, Vec<Extent>)| {
+            pulse();
+            let name = Name::of(*source);
+            let object = found.kept.get(source).cloned().map_or_else(|| self.get(name), Ok)?;
+            extents.iter().try_for_each(|extent| {
+                bytes_of(*extent, &object).map(drop).ok_or_else(|| self.mismatch(name))
+            })
+        };
+        map_in(2 * self.large, &needed.into_iter().collect::<Vec<_>>(), verify).map(drop)
     }
 
     fn decoded<T: DeserializeOwned>(&self, name: Name) -> Result<(T, Bytes), Error> {

@@ -100,7 +100,12 @@ impl Shipper {
         }
         let (pen, shared) = (self.pen()?, &*Arc::clone(&self.shared));
         let (pulse, claim) = (|| locked(&pen).pulse(), locked(&pen).claim);
-        let read = shared.shelf.read(claim, &pulse).or_else(|error| shared.expect_own().and(Err(error)));
+        let read = shared.shelf.read(claim, &pulse).and_then(|found| {
+            // Starts in between have failed, perhaps at damage that only this directory can mend.
+            let doubted = found.as_ref().filter(|found| before.end >= found.end && claim > found.end.0 + 1);
+            doubted.map_or(Ok(()), |found| shared.shelf.verify(found, &pulse)).map(|()| found)
+        });
+        let read = read.or_else(|error| shared.expect_own().and(Err(error)));
         let found = match read {
             Err(Error::Tables(error @ sealer::Error::Damaged { .. }))
                 if self.has_had_last_list(before, claim)? =>
@@ -128,7 +133,7 @@ impl Shipper {
 
     fn has_had_last_list(&self, before: Standing, own: u64) -> Result<bool, Error> {
         let listing = self.shared.shelf.list()?;
-        let claim = listing.base().map_or(0, |base| base.place().0);
+        let claim = self.shared.shelf.last_listed(&listing, own)?.unwrap_or(0);
         Ok(claim < own && before.end >= (claim, listing.last_of(claim)))
     }
 
@@ -139,7 +144,11 @@ impl Shipper {
         pulse: &(dyn Fn() + Sync),
     ) -> Result<(), Error> {
         let Shared { dir, shelf, tenure, .. } = &*self.shared;
-        let lacking = if before.end >= found.end { Some(restore::lacking(dir, &found.image)?) } else { None };
+        let lacking = if before.end >= found.end {
+            Some(restore::lacking(dir, &found.image, before.is_covered && if_behind == IfBehind::Restore)?)
+        } else {
+            None
+        };
         match (lacking, if_behind) {
             (Some(lacking), _) if lacking.is_empty() => Ok(()),
             (_, IfBehind::GiveUp) => Err(tenure.give_up(format!(
@@ -150,7 +159,7 @@ impl Shipper {
             (Some(lacking), IfBehind::Restore) => {
                 tracing::warn!(
                     tables = lacking.join(" "),
-                    "their logs are lost or old, and are taken from the journal"
+                    "their logs are lost, damaged or old, and are taken from the journal"
                 );
                 let folders: Vec<String> = lacking.iter().map(|table| format!("{STREAMS}/{table}")).collect();
                 restore::restore(
@@ -200,7 +209,7 @@ impl Shipper {
             if self.listed.is_none() {
                 let list = self.list();
                 shared.shelf.put(Name::List(list.claim, list.number), &Draft::new(0).finish(&list))?;
-                self.listed = Some(list.number);
+                (self.listed, locked(&pen).is_listed) = (Some(list.number), true);
             }
             // This is the commit point: a successor claims first, and reads the journal afterwards.
             shared.expect_own()?;
@@ -235,7 +244,7 @@ impl Shipper {
             tracing::warn!("somebody has removed the journal, so the directory is copied to the bucket anew");
             *locked(&shared.image) = Image::default();
             self.touched.extend(shared.dir.removals()?.into_iter().chain([String::new()]));
-            (self.listed, self.known, self.uploaded) = Default::default();
+            (self.listed, pen.is_listed, self.known, self.uploaded) = Default::default();
         }
         self.list_seen_at = now;
         Ok(())

@@ -172,7 +172,7 @@ impl Run {
         let promised = &mut self.streams[which];
         match wish {
             Wish::Append { uid } => {
-                assert_eq!(*promised.rows.entry(uid).or_insert(answer), answer, "{uid} has two numbers")
+                assert_eq!(*promised.rows.entry(uid).or_insert(answer), answer, "{uid} has two numbers");
             }
             Wish::Erase { uid, .. } => {
                 promised.rows.remove(&uid);
@@ -192,10 +192,10 @@ impl Run {
         self.note(wish, answer.unwrap());
     }
 
-    fn conclude(&mut self, wish: (usize, Wish), answer: Result<u64, Error>) {
+    fn conclude(&mut self, wish: (usize, Wish), answer: &Result<u64, Error>) {
         println!("the answer is {answer:?}");
         match answer {
-            Ok(answer) => self.note(wish, answer),
+            Ok(answer) => self.note(wish, *answer),
             Err(_) => self.insist(wish),
         }
     }
@@ -231,7 +231,7 @@ impl Run {
             self.replace();
             self.append_beside(wish);
         }
-        self.conclude(wish, answer);
+        self.conclude(wish, &answer);
         self.check();
     }
 
@@ -242,7 +242,7 @@ impl Run {
         let answer = ask(&self.world, &self.owner, wish);
         disk.crash();
         self.owner = Arc::new(start(&self.world, way_to(&self.bucket), &disk).unwrap());
-        self.conclude(wish, answer);
+        self.conclude(wish, &answer);
         self.check();
     }
 
@@ -276,7 +276,7 @@ impl Run {
             asking.join().unwrap()
         });
         if !is_repeated || (answer.is_ok() && matches!(wish.1, Wish::Append { .. })) {
-            self.conclude(wish, answer);
+            self.conclude(wish, &answer);
         }
         *locked(&old.way.fault) = None;
         assert!(
