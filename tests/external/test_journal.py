@@ -243,8 +243,9 @@ def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_t
     first.join(*HELD, *tokens, *with_certificate(first))
     second.join(*HELD, *tokens, *with_certificate(second))
     assert (status(second, "0123456789abcdef"), status(second, "fedcba9876543210")) == (201, 401)
-    third.join(*HELD, "--keys", third.file("keys", b"ann:secret"))
-    assert third.role() is None and "asks for no key" in third.ready()
+    assert "has --http-token" in third.run("serve", third.place / "data", *third.options(*HELD), code=2).stderr
+    third.join(*HELD, *tokens, "--keys", third.file("keys", b"ann:secret"))
+    assert third.role() is None and "asks for no key" in third.said()
 
 
 def test_old_records_come_from_the_bucket_only_when_somebody_reads_them(members: list[Member]) -> None:

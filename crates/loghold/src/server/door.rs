@@ -44,8 +44,6 @@ fn door_with(chosen: &Chosen, sockets: &Sockets, shown: impl Fn(SocketAddr) -> S
     let mut options = vec![format!("--ack {}", if is_held { "bucket" } else { "disk" })];
     options.extend(rules.expire.iter().map(|rule| format!("--expire {rule}")));
     options.extend(rules.keep.iter().map(|rule| format!("--keep {rule}")));
-    let guards = [("--http-token", &arguments.http_token), ("--keys", &arguments.keys)];
-    options.extend(guards.iter().filter(|(_, file)| file.is_some()).map(|(name, _)| format!("{name} FILE")));
     options.sort_unstable();
     let certificates = arguments.tls_cert.as_deref().map(connections::read_certificates);
     let certificate =

@@ -134,7 +134,7 @@ pub(super) fn failure_of_start(error: streams::Error) -> Failure {
             "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
         ),
         damaged if damaged.exit == Exit::Corrupt && ["_journal/", "_logs/"].iter().any(|name| damaged.message.contains(name)) => {
-            damaged.hint("put that object back, or start on the directory of the last owner; otherwise remove the namespace's folder in _journal, and add --take-over, which keeps only the sealed rows")
+            damaged.hint("put that object back, or start on the directory of the last owner; otherwise remove the namespace's folders in _journal and _logs, and add --take-over, which keeps only the sealed rows")
         }
         failure => failure,
     }

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use budget::Budget;
 use host::{Clock, Disk};
 use rustix::process::Signal;
-use streams::{Beginning, Standby};
+use streams::{Beginning, Door, Standby};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{Signals, StopSignal, end_of};
 use crate::server::access::{Credentials, Sockets};
 use crate::server::chosen::Chosen;
@@ -79,8 +79,23 @@ pub(super) fn wait(
             Beginning::Standby(standby) => *standby,
         };
     let sockets = Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings))?;
-    standby.set_door(door_of(chosen, &sockets));
+    let door = door_of(chosen, &sockets);
+    standby.owner().door.iter().try_for_each(|owner| expect_as_guarded(&door, owner))?;
+    standby.set_door(door);
     runtime.block_on(stand_by(standby, (chosen, Arc::new(credentials)), sockets, report))
+}
+
+/// A daemon that takes over by itself must not open what its owner has kept closed.
+fn expect_as_guarded(own: &Door, owner: &Door) -> Outcome<()> {
+    let lacking =
+        [("--http-token", owner.has_tokens && !own.has_tokens), ("--keys", owner.has_keys && !own.has_keys)];
+    lacking.into_iter().find(|(_, is_lacking)| *is_lacking).map_or(Ok(()), |(option, _)| {
+        let message = format!(
+            "the last owner of this namespace has {option}, and this daemon would serve its records without"
+        );
+        Err(Failure::usage(message)
+            .hint(format!("give this one {option} too; to do without, stop the owner, and add --take-over")))
+    })
 }
 
 async fn stand_by(
