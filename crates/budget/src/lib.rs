@@ -1,6 +1,7 @@
 //! One budget for the memory of a process. Each use has a [`Room`] of its own, so that none starves another. Work takes a
 //! [`Share`] of its room before it allocates, and waits if there is none.
 
+mod part;
 mod room;
 
 pub use room::{Busy, Room, Share};

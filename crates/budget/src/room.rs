@@ -6,8 +6,10 @@ use std::time::Duration;
 use std::{fmt, iter};
 
 use futures_util::future::select_all;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
+
+use crate::part::Part;
 
 /// How long a request waits for memory.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -35,12 +37,6 @@ struct Parts {
     refused_at: Mutex<Option<Instant>>,
 }
 
-#[derive(Debug)]
-struct Part {
-    free: Arc<Semaphore>,
-    units: u32,
-}
-
 /// Memory of a room. Dropping it gives it back.
 #[derive(Debug, Default)]
 pub struct Share(Option<OwnedSemaphorePermit>);
@@ -65,8 +61,7 @@ impl Room {
     }
 
     fn of(units: [u32; 3], small_share_max: u32) -> Room {
-        let [small, spare, large] =
-            units.map(|units| Part { free: Arc::new(Semaphore::new(units as usize)), units });
+        let [small, spare, large] = units.map(Part::new);
         Room(Arc::new(Parts {
             small,
             spare,
@@ -108,11 +103,8 @@ impl Room {
         if self.try_grow(share, bytes) {
             return Ok(());
         }
-        // Those that hold a share may wait for each other, so they give up sooner than those in the queue.
-        let holds = self.parts_for(self.units_for(bytes)).any(|part| share.is_in(part));
-        let time_max = if holds { WAIT_MAX / 10 } else { WAIT_MAX };
         // Waiting is rare, and the future of every caller would have room for it.
-        Box::pin(timeout(time_max, self.until_grown(share, bytes))).await.map_err(|_| Busy)
+        Box::pin(timeout(WAIT_MAX, self.until_grown(share, bytes))).await.unwrap_or(Err(Busy))
     }
 
     /// Blocks the thread until it has a share. The thread must not have another one of this room, or two could wait for
@@ -120,19 +112,21 @@ impl Room {
     pub fn wait_for(&self, bytes: usize) -> Share {
         let mut share = Share::default();
         if !self.try_grow(&mut share, bytes) {
-            futures_executor::block_on(tokio::task::unconstrained(self.until_grown(&mut share, bytes)));
+            // Only one that holds a share gives up.
+            let _granted = futures_executor::block_on(tokio::task::unconstrained(self.until_grown(&mut share, bytes)));
         }
         share
     }
 
-    async fn until_grown(&self, share: &mut Share, bytes: usize) {
+    async fn until_grown(&self, share: &mut Share, bytes: usize) -> Result<(), Busy> {
         let (units, _waiting) = (self.units_for(bytes), Waiting::begin(&self.0.waiting));
-        let wait =
-            |part: &Part| Box::pin(Arc::clone(&part.free).acquire_many_owned(share.lacks(units, part)));
-        // No semaphore is ever closed.
-        if let (Ok(more), ..) = select_all(self.parts_for(units).map(wait)).await {
-            share.add(more);
-        }
+        let waits = self.parts_for(units).map(|part| {
+            let lacks = share.lacks(units, part);
+            Box::pin(part.take(units - lacks, lacks))
+        });
+        let (more, ..) = select_all(waits).await;
+        share.add(more.ok_or(Busy)?);
+        Ok(())
     }
 
     fn units_for(&self, bytes: usize) -> u32 {
@@ -292,6 +286,26 @@ mod tests {
         }
         share.shrink(28 * MIB);
         assert_eq!(free(), [16, 16, 100]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_grow_in_steps_all_end_though_they_do_not_fit_together() {
+        async fn unpack(room: &Room) -> Result<(), Busy> {
+            let mut share = Share::default();
+            for bytes in [10 * MIB, 30 * MIB, 100 * MIB] {
+                room.grow(&mut share, bytes).await?;
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Ok(())
+        }
+        let room = room();
+        let senders = (0..40).map(|_| async {
+            while unpack(&room).await.is_err() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        });
+        timeout(Duration::from_mins(2), futures_util::future::join_all(senders)).await.unwrap();
+        assert_eq!((room.waiting(), room.reserved_bytes()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]
