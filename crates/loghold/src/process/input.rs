@@ -26,6 +26,20 @@ pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     read_input(path, bytes_max).map(as_utf8)
 }
 
+/// Reads a file of keys or tokens. People type the secret itself in its place, so a name that may be one is not repeated.
+pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
+    let name = path.to_string_lossy();
+    let may_be_secret =
+        name.contains(':') || (name.len() >= 16 && !name.starts_with('/') && !name.contains('.'));
+    read_text(path, bytes_max).map_err(|failure| match open(path) {
+        Err(error) if may_be_secret && error.kind() == io::ErrorKind::NotFound => {
+            Failure::io("reading the file of keys or tokens", &error)
+                .hint("the option takes the name of a file, and not the secret itself")
+        }
+        _ => failure,
+    })
+}
+
 /// Reads a file of a disk, up to `bytes_max` bytes. Returns `None` if it does not exist.
 pub(crate) fn read_if_there(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     if_there(disk.open_file(path))?.map(|file| file.read_all(bytes_max as u64)).transpose()

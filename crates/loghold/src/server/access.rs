@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::args::serve::{KafkaAddress, ServeArguments};
 use crate::process::exit::{Failure, Outcome};
-use crate::process::input::{read_text, shown};
+use crate::process::input::{read_secrets, shown};
 use crate::reports::served_log::address_of;
 use crate::server::certificate;
 use crate::server::keys::{EngineKeys, FILE_BYTES_MAX};
@@ -73,7 +73,7 @@ fn tls_of(arguments: &ServeArguments) -> Outcome<Option<ServerConfig>> {
 }
 
 fn read_token(file: &Path) -> Outcome<Tokens> {
-    let text = String::from_utf8(read_text(file, FILE_BYTES_MAX)?).unwrap_or_default();
+    let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
     Tokens::parse(&text).map_err(|what| {
         Failure::usage(format!("{} {what}", shown(file)))
             .hint("a line is TOKEN, or TOKEN name=NAME and scopes; `openssl rand -hex 32` makes a token")

@@ -9,7 +9,7 @@ use s3_endpoint::{Gate, Keys};
 use streams::Streams;
 
 use crate::process::exit::{Failure, Outcome};
-use crate::process::input::{read_text, shown};
+use crate::process::input::{read_secrets, shown};
 use crate::server::named::BUCKET;
 use crate::server::rights::{Rights, Scope, has_rights_in};
 
@@ -77,18 +77,19 @@ pub(super) fn read_unlimited(file: &Path) -> Outcome<Vec<(String, String)>> {
 }
 
 fn read(file: &Path) -> Outcome<Vec<Line>> {
-    let text = String::from_utf8(read_text(file, FILE_BYTES_MAX)?).unwrap_or_default();
+    let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
     parse(&text).map_err(|what| Failure::usage(format!("{} {what}", shown(file))))
 }
 
 /// Skips blank lines and comments. A secret may have blanks, so it only ends at a word that gives a name or streams.
 fn parse(text: &str) -> Result<Vec<Line>, String> {
-    const NO_PAIR: &str = "has a line that is not ACCESS_KEY:SECRET, or none that is";
     let lines =
         (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let mut all: Vec<Line> = Vec::new();
     for (number, line) in lines {
-        let (key, rest) = line.split_once(':').map(|(key, rest)| (key.trim(), rest.trim())).ok_or(NO_PAIR)?;
+        let no_pair = || format!("has no ACCESS_KEY:SECRET in line {number}");
+        let (key, rest) =
+            line.split_once(':').map(|(key, rest)| (key.trim(), rest.trim())).ok_or_else(no_pair)?;
         let begins_rights = |at: &usize| {
             let word = rest.split_at(*at).1.trim_start();
             ["name=", "read=", "append=", "administer="].iter().any(|start| word.starts_with(start))
@@ -96,7 +97,12 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
         let end = rest.match_indices([' ', '\t']).map(|(at, _)| at).find(begins_rights).unwrap_or(rest.len());
         let (secret, words) = rest.split_at(end);
         if key.is_empty() || secret.is_empty() {
-            return Err(NO_PAIR.to_owned());
+            return Err(no_pair());
+        }
+        if !words.is_empty() && secret.contains(" #") {
+            return Err(format!(
+                "has a # before the rights in line {number}, and a comment needs a line of its own"
+            ));
         }
         let is_like_rights = |word: &str| word.ends_with('*') || word.trim_end_matches('=').contains('=');
         if has_rights_in(secret) || secret.split_whitespace().skip(1).any(is_like_rights) {
@@ -116,7 +122,7 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
         }
         all.push(Line { key: key.to_owned(), secret: secret.to_owned(), rights });
     }
-    if all.is_empty() { Err(NO_PAIR.to_owned()) } else { Ok(all) }
+    if all.is_empty() { Err("has no line with ACCESS_KEY:SECRET".to_owned()) } else { Ok(all) }
 }
 
 #[cfg(test)]
@@ -139,7 +145,15 @@ mod tests {
 
     #[test]
     fn a_mistyped_limit_never_gives_a_key_without_one() {
-        for text in ["k:s reed=a", "k:s Read=a", "k:s read a*", "k:s a*", "k:s,read=a", "k:s read=a\nk:s"] {
+        for text in [
+            "k:s reed=a",
+            "k:s Read=a",
+            "k:s read a*",
+            "k:s a*",
+            "k:s,read=a",
+            "k:s read=a\nk:s",
+            "k:s # read=a",
+        ] {
             assert!(parse(text).is_err(), "{text:?}");
         }
     }

@@ -15,7 +15,7 @@ use url::{Host, Url};
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::input::read_text;
+use crate::process::input::read_secrets;
 use crate::reports::protocol::Refusal;
 use crate::terminal::notes::Notes;
 
@@ -245,7 +245,7 @@ fn cause(error: &dyn Error) -> String {
 fn authorization(file: Option<&Path>) -> Outcome<HeaderMap> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let of_file = |file: &Path| {
-        let text = read_text(file, TOKENS_BYTES_MAX)?;
+        let text = read_secrets(file, TOKENS_BYTES_MAX)?;
         let token = widest_token(&String::from_utf8_lossy(&text)).map(str::to_owned);
         token.ok_or_else(|| Failure::usage(format!("{} has no token", file.display())))
     };

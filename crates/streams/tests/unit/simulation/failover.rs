@@ -248,14 +248,20 @@ impl Run {
 
     /// The owner stands still before one of its requests, is overtaken, and goes on as if nothing had happened.
     fn stall(&mut self) {
-        let (wish, old) = (self.wish(), Arc::clone(&self.owner));
-        let ((stalled, is_stalled), (go_on, told)) = (sync_channel(2), sync_channel(1));
+        let wish = self.wish();
         let after = if self.random.once_in(2) { self.random.below(3) } else { self.random.below(40) };
+        self.stall_at(wish, after);
+    }
+
+    /// Returns whether the owner has made so many requests.
+    fn stall_at(&mut self, wish: (usize, Wish), after: u64) -> bool {
+        let old = Arc::clone(&self.owner);
+        let ((stalled, is_stalled), (go_on, told)) = (sync_channel(2), sync_channel(1));
         println!("a stall after {after} requests");
         *locked(&old.way.fault) = Some((after, Fault::Stall(stalled.clone(), told)));
         let (own_world, is_repeated) =
             (World::sharing(&self.world), matches!(wish.1, Wish::Remove) || self.random.once_in(3));
-        let answer = std::thread::scope(|scope| {
+        let (answer, has_stalled) = std::thread::scope(|scope| {
             let go_on = go_on;
             let asking = scope.spawn(|| {
                 let answer = ask(&own_world, &old, wish);
@@ -273,7 +279,7 @@ impl Run {
             if is_stalled {
                 go_on.send(()).unwrap();
             }
-            asking.join().unwrap()
+            (asking.join().unwrap(), is_stalled)
         });
         if !is_repeated || (answer.is_ok() && matches!(wish.1, Wish::Append { .. })) {
             self.conclude(wish, &answer);
@@ -286,6 +292,7 @@ impl Run {
         old.machine.disk.crash();
         self.old_disks.push(old.machine.disk.clone());
         self.check();
+        has_stalled
     }
 
     /// Another record takes the number that one without an answer may have had.
@@ -335,15 +342,75 @@ impl Run {
         }
     }
 
+    fn append_some(&mut self, count: u64) {
+        for _ in 0..count {
+            self.uids += 1;
+            self.insist((0, Wish::Append { uid: self.uids }));
+        }
+    }
+
+    /// Only the bucket is left.
+    fn lose_all_disks(&mut self) {
+        self.owner.machine.disk.crash();
+        self.old_disks.clear();
+        self.replace();
+    }
+
+    /// The owner stalls at one request while a checkpoint is due. Returns whether it has made so many.
+    pub(super) fn stall_in_checkpoint(mut self, after: u64) -> bool {
+        self.append_some(19);
+        self.world.time.advance(Duration::from_mins(10));
+        self.uids += 1;
+        let has_stalled = self.stall_at((0, Wish::Append { uid: self.uids }), after);
+        self.lose_all_disks();
+        self.check();
+        has_stalled
+    }
+
+    /// The entry of an append fails, and another append follows, at this owner or at the next one.
+    pub(super) fn fail_entry(mut self, fault: Fault, dies_at_once: bool) {
+        self.append_some(1);
+        self.uids += 1;
+        let (wish, owner) = ((0, Wish::Append { uid: self.uids }), Arc::clone(&self.owner));
+        *locked(&owner.way.fault) = Some((0, fault));
+        let answer = ask(&self.world, &owner, wish);
+        self.read(&owner);
+        if dies_at_once {
+            self.lose_all_disks();
+        }
+        self.bucket.deliver();
+        self.append_some(1);
+        self.lose_all_disks();
+        self.conclude(wish, &answer);
+        self.check();
+    }
+
+    /// One request of the removal of a sealed stream fails, and the owner dies. Returns whether there were so many.
+    pub(super) fn die_in_removal(mut self, after: u64) -> bool {
+        self.append_some(2);
+        self.world.settle(&self.owner.machine);
+        self.append_some(1);
+        let (wish, owner) = ((0, Wish::Remove), Arc::clone(&self.owner));
+        *locked(&owner.way.fault) = Some((after, Fault::Dropped));
+        let answer = ask(&self.world, &owner, wish);
+        let has_struck = locked(&owner.way.fault).is_none();
+        self.lose_all_disks();
+        if answer.is_ok() || self.owner.machine.streams.find(NAMES[0]).is_err() {
+            self.note(wish, 0);
+        } else {
+            assert!(self.owner.machine.streams.health().is_empty(), "a part of the stream is gone");
+        }
+        self.check();
+        has_struck
+    }
+
     /// Somebody removes the journal beside a running owner, which then dies.
     pub(super) fn lose_journal(mut self) {
-        for uid in 1..4 {
-            self.insist((0, Wish::Append { uid }));
-        }
+        self.append_some(3);
         locked(&self.bucket.objects)
             .retain(|name, _| !name.starts_with("_journal") && !name.starts_with("_logs"));
         self.world.time.advance(Duration::from_mins(1));
-        self.insist((0, Wish::Append { uid: 4 }));
+        self.append_some(1);
         self.finish();
     }
 
