@@ -64,24 +64,13 @@ say 'The first record makes a stream and its table. It is on the disk when the a
 send '{"id":7,"total":19.99}'
 show 'loghold append clicks clicks.json.gz'
 
-if refusal=$(loghold sql 'SELECT 1' 2>&1); then
-    has_duckdb=true
-    say 'DuckDB reads the table from the Iceberg catalog of the daemon.'
-    show "loghold sql 'SELECT count(*), sum(total) FROM orders'"
-else
-    has_duckdb=false
-    say "The next command would be: loghold sql 'SELECT count(*), sum(total) FROM orders'" 'It cannot run on this machine:'
-    printf '%s\n' "$refusal" | sed 's/^/#   /'
-    say 'So the demo runs no SQL. These are the tables that an engine would find:'
-    show 'loghold streams'
-fi
+say 'The daemon answers SQL by itself, with every record that it has acknowledged.'
+show "loghold query 'SELECT count(*), sum(total) FROM orders'"
 
 say 'Records change. New keys become columns, and a value that fits no column stays in its row.'
 send '{"id":8,"total":5,"customer":{"city":"Oslo"},"kilos":2}'
 send '{"id":9,"total":"n/a","kilos":0.5}'
 show 'loghold stream show orders'
-if "$has_duckdb"; then
-    show "loghold sql 'SELECT id, total, customer.city, kilos, _rest FROM orders ORDER BY id'"
-fi
+show "loghold query 'SELECT id, total, customer.city, kilos, _rest FROM orders'"
 
 say 'The demo stops its daemon and removes its directory. docs/guide.md continues from here.'

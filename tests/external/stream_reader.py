@@ -3,8 +3,10 @@ ClickHouse has other packages than the rest. Requests and answers are pickled on
 
 import operator
 import pickle
+import runpy
 import sys
 import traceback
+import urllib.request
 from typing import Any
 
 CATALOG = "http://127.0.0.1:9000"
@@ -30,6 +32,9 @@ class DuckDB:
 
     def rows(self, table: str, condition: Filter | None) -> Any:
         return self.connection.execute(f"FROM {table} {where(condition)}").to_arrow_table()
+
+    def arrow(self, _: str, query: str) -> Any:
+        return self.connection.execute(query).to_arrow_table()
 
     def sql(self, table: str, query: str) -> Any:
         """The query calls the table `t`."""
@@ -81,6 +86,27 @@ class ClickHouse:
     def rows(self, table: str, condition: Filter | None) -> Any:
         """Returns a stream of Arrow as bytes."""
         return self.session.query(f"SELECT * FROM lh.`default.{table}` {where(condition)}", "ArrowStream").bytes()
+
+
+class DataFusion:
+    """It uses what `loghold sql-init datafusion --attach` has printed."""
+
+    def rows(self, table: str, condition: Filter | None) -> Any:
+        import datafusion
+        import pyarrow
+
+        context = datafusion.SessionContext()
+        runpy.run_path("loghold_tables.py")["loghold_datafusion"](context, "t", f"default.{table}")
+        frame = context.sql(f"SELECT * FROM t {where(condition)}")
+        return pyarrow.Table.from_batches(frame.collect(), frame.schema())
+
+
+class Loghold:
+    def rows(self, table: str, condition: Filter | None) -> Any:
+        """Returns a stream of Arrow as bytes."""
+        query, headers = f'FROM "{table}" {where(condition)}'.encode(), {"Accept": "application/vnd.apache.arrow.stream"}
+        with urllib.request.urlopen(urllib.request.Request("http://127.0.0.1:9700/v1/query", query, headers)) as answer:
+            return answer.read()
 
 
 if __name__ == "__main__":

@@ -29,7 +29,7 @@ CHUNK = 40
 READER = pathlib.Path(__file__).with_name("catalog_reader.py")
 CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"
 # Folders that must be searched before the packages of this process.
-FOLDERS = {"duckdb": HTTPFS, "datafusion": HTTPFS, "chdb": CHDB}
+FOLDERS = {"duckdb": HTTPFS, "chdb": CHDB}
 ENGINES = ["duckdb", "pyiceberg", "polars", "datafusion", "chdb"]
 
 

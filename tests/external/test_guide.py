@@ -64,18 +64,17 @@ def test_each_file_of_settings_in_the_manual_is_one(idle: Daemon) -> None:
         assert tomllib.loads(text).keys() <= {setting["name"] for setting in shown}
 
 
-@pytest.mark.parametrize("engine", ["duckdb", "none"])
-def test_the_demo_shows_the_first_commands_and_leaves_nothing_behind(idle: Daemon, engine: str) -> None:
+@pytest.mark.parametrize("has_curl", [True, False])
+def test_the_demo_shows_the_first_commands_and_leaves_nothing_behind(idle: Daemon, has_curl: bool) -> None:
     temporary, tools = idle.place / "tmp", idle.place / "tools"
     temporary.mkdir()
     tools.mkdir()
-    for name in ["sh", "env", "sed", "realpath", "mktemp", "mkfifo", "gzip", "cat", "rm"] + ["curl", "duckdb"] * (engine == "duckdb"):
+    for name in ["sh", "env", "sed", "realpath", "mktemp", "mkfifo", "gzip", "cat", "rm"] + ["curl"] * has_curl:
         (tools / name).symlink_to(shutil.which(name) or name)
-    idle.give_extensions()
     # The demo must not obey the settings of a real daemon.
     variables = environment(HOME=str(idle.place / "home"), PATH=str(tools), TMPDIR=str(temporary), LOGHOLD_STREAMS_STORE=f"file://{temporary}/real")
     done = subprocess.run(["sh", ROOT / "crates/demo/first-run.sh", idle.binary], env=variables, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done
-    answer = "│ 1 │ 19.99 │" if engine == "duckdb" else "the demo runs no SQL … orders default.orders 1"
+    answer = "count(*) sum(total) 1 19.99"
     assert is_like(f"… appended 3 records to clicks … {answer} … widened: kilos became double at record 3 …", done.stdout), done.stdout
     assert list(temporary.iterdir()) == []

@@ -94,7 +94,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
 
     page.get_by_role("link", name="orders").click()
     idle.post("orders", json.dumps({"n": MARKUP, MARKUP: MARKUP, "user": {"id": 2**63 - 1}}).encode())
-    newest = row_with(page, "#newest", {"_record": "5001"})
+    newest = row_with(page, "#rows", {"_record": "5001"})
     assert (newest["n"], newest["user.id"], json.loads(newest["_rest"])["n"]) == ("null", str(2**63 - 1), MARKUP) and MARKUP in newest.values()
     row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""})
     row_with(page, "#consumers", {"Still to read": "1,001 records"})
@@ -102,7 +102,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
 
     idle.run("stream", "rm", "orders", "--yes")
     expect(page.locator("#stream .soft")).to_have_text("There is no stream orders.")
-    expect(page.locator("#newest")).to_be_hidden()
+    expect(page.locator("#rows")).to_be_hidden()
     page.go_back()
     expect(page.locator("#first")).to_be_visible()
 
@@ -168,7 +168,7 @@ def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, b
     sealed(idle)
     for scheme, width in (("light", 1200), ("dark", 1200), ("light", 320), ("dark", 320)):
         page = opened(browser, color_scheme=scheme, viewport={"width": width, "height": 800})
-        for view, last in (("", "#streams tbody"), ("#/streams/orders", "#newest tbody")):
+        for view, last in (("", "#streams tbody"), ("#/streams/orders", "#rows tbody")):
             page.goto(PAGE + view)
             expect(page.locator(last)).to_be_visible()
             found = Axe().run(page, options={"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]})

@@ -1,4 +1,4 @@
-"""What is sent to a stream comes back from its table, value by value, in DuckDB, PyIceberg, Polars and ClickHouse.
+"""What is sent to a stream comes back from its table, value by value, in the daemon's own engine and in five others.
 All tests run in a network with loopback only."""
 
 import contextlib
@@ -31,7 +31,7 @@ DATA = pathlib.Path(os.environ.get("LOGHOLD_TEST_DATA") or HERE.parents[2] / "sh
 REAL_FILES = ["events/earthquakes.jsonl", "events/flights.json", "events/movies.json", "ethereum/head.jsonl"]
 FURTHER_CASES = DATA.parent / "research/shapes/cases.jsonl"
 
-ENGINES = ["DuckDB", "PyIceberg", "Polars", "ClickHouse"]
+ENGINES = ["DuckDB", "PyIceberg", "Polars", "ClickHouse", "DataFusion", "Loghold"]
 AT_ONCE, NEVER = "10ms", "1h"
 
 
@@ -54,6 +54,7 @@ class Streams:
 
     def connect(self, *engines: str) -> None:
         access = {"AWS_ENDPOINT_URL": CATALOG, "AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_EC2_METADATA_DISABLED": "true"}
+        self.daemon.file("loghold_tables.py", self.daemon.run("sql-init", "datafusion", "--attach").stdout.encode())
         for path in (HTTPFS, CHDB):
             if names := [name for name in engines if (name == "ClickHouse") == (path == CHDB)]:
                 words, variables = [sys.executable, str(HERE / "stream_reader.py"), *names], environment(TZ="UTC", PYTHONPATH=str(path), **access)

@@ -18,15 +18,12 @@ const PYTHON_OF_SYSTEM: &str = "/usr/bin/python3";
 /// Succeeds in a Python that can make virtual environments, and is of the release that the packages are pinned for.
 const IS_FIT: &str = "import ensurepip, sys, venv; assert sys.version_info[:2] == (3, 11)";
 
-/// Engines in a folder of their own. The newest `DuckDB` has no packaged clients for S3 and Iceberg, and the
-/// newest `DataFusion` cannot read the tables of `PyIceberg`.
-const BESIDE: [&str; 6] = [
+/// Engines in a folder of their own. The newest `DuckDB` has no packaged clients for S3 and Iceberg.
+const BESIDE: [&str; 4] = [
     "duckdb==1.5.5",
     "duckdb-extension-httpfs==1.5.5",
     "duckdb-extension-avro==1.5.5",
     "duckdb-extension-iceberg==1.5.5",
-    "datafusion==53.0.0",
-    "pyiceberg-core==0.10.1",
 ];
 
 /// apt waits this many seconds for another process that installs packages, which is enough for the upgrade of

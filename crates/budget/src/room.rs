@@ -113,7 +113,8 @@ impl Room {
         let mut share = Share::default();
         if !self.try_grow(&mut share, bytes) {
             // Only one that holds a share gives up.
-            let _granted = futures_executor::block_on(tokio::task::unconstrained(self.until_grown(&mut share, bytes)));
+            let _granted =
+                futures_executor::block_on(tokio::task::unconstrained(self.until_grown(&mut share, bytes)));
         }
         share
     }
@@ -248,7 +249,7 @@ mod tests {
         iter::from_fn(next).collect()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn batches_pass_large_uploads_and_single_events_pass_both() {
         let room = room();
         let uploads = all_of(&room, 32 * MIB);
@@ -270,7 +271,7 @@ mod tests {
         assert_eq!(room.waiting(), 1);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_share_that_grows_leaves_nothing_in_the_parts_that_it_has_left() {
         let room = room();
         let free = || room.parts().map(|part| part.free.available_permits() >> 10);

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::args::log::LogCommand;
 use crate::args::settings::Settings;
-use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, OutputFormat};
+use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, Output, OutputFormat};
 use crate::commands::{
     apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
 };
@@ -16,7 +16,9 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
     let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
     let prints_records = match &arguments.command {
         Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
-        command => matches!(command, Command::Read(_) | Command::Tail(_) | Command::Sql(_)),
+        command => {
+            matches!(command, Command::Read(_) | Command::Tail(_) | Command::Sql(_) | Command::Query(_))
+        }
     };
     // The raw format has nothing but bytes, which makes sense only for records and the values of a query.
     if settings.format == OutputFormat::Raw && !prints_records {
@@ -24,12 +26,18 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
             "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
         ));
     }
+    if matches!(arguments.global.output, Output::Csv | Output::Parquet)
+        && !matches!(arguments.command, Command::Query(_))
+    {
+        return Err(Failure::usage("-o csv and -o parquet are for the rows of `loghold query`"));
+    }
     // The command that `with` or `sql` starts would inherit the higher limit, and may not be able to deal with it.
     if !matches!(arguments.command, Command::With(_) | Command::Sql(_)) {
         host::allow_handles();
     }
     let exit = match arguments.command {
         Command::Append(arguments) => stream::append::run(&arguments, &settings),
+        Command::Query(arguments) => stream::query::run(&arguments, &settings),
         Command::Sql(arguments) => stream::sql::run(&arguments, &settings),
         Command::Tail(arguments) => stream::tail::run(&arguments, &settings),
         Command::Streams(server) => stream::list::run(&server, &settings),

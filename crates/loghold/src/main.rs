@@ -25,6 +25,10 @@ use crate::terminal::{logs, output};
 fn main() -> ExitCode {
     host::survive_size_limit();
     host::tune_allocator();
+    #[cfg(feature = "engine")]
+    if let Some(memory) = memory_as_engine() {
+        return engine::run(memory).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     match run().map_err(size_limit::explained) {
         Ok(code) => code,
         Err(failure) => {
@@ -32,6 +36,14 @@ fn main() -> ExitCode {
             failure.exit.into()
         }
     }
+}
+
+/// Returns the memory of the engine, if a daemon has started this process to be that.
+#[cfg(feature = "engine")]
+fn memory_as_engine() -> Option<u64> {
+    let mut words = std::env::args_os().skip(1);
+    words.next().filter(|first| first == query_wire::COMMAND)?;
+    words.next()?.to_str()?.parse().ok()
 }
 
 fn run() -> Outcome<ExitCode> {

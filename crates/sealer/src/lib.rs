@@ -90,6 +90,7 @@ pub use files::scratch::Scratch;
 pub use files::work::WorkGuard;
 pub use iceberg::dataset::{Dataset, SealedTables};
 pub use iceberg::footers::{Footers, ReadFooters};
+pub use iceberg::listing::TableFile;
 pub use iceberg::static_files::{IcebergFiles, write_iceberg};
 pub use iceberg::table::{IcebergManifests, IcebergTable};
 pub use maintain::audit::{Audit, Depth, audit};

@@ -27,7 +27,7 @@ mod stream;
 mod task;
 mod threads;
 
-pub use catalog::{Catalog, CatalogBucket, Namespace, path_in};
+pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Concern, Condition};
 pub use crash::unless_crashed;
 pub use door::consumers::{Commit, CommitGroup, Committed, ForgetGroup, GroupPosition, Join, Leave};

@@ -5,6 +5,7 @@
     daemon = loghold.Client()                               # http://127.0.0.1:9700, or LOGHOLD_HTTP
     orders = daemon.stream("orders")
     orders.append({"id": 7, "total": 19.99})                # the first append makes the stream and its table
+    print(daemon.query("SELECT * FROM orders WHERE id = ?", 7))
     print(orders.frame())                                   # a frame of Polars, with the record already in it
 
     with daemon.scan("blocks", 5000, 15000, table="logs") as logs:
@@ -107,6 +108,26 @@ class Client:
     def stream(self, name: str) -> Stream:
         """The stream of this name. It does not have to exist before its first append."""
         return Stream(self, name)
+
+    def query(self, sql: str, *values: object, **named: object) -> list[dict[str, typing.Any]]:
+        """The rows that answer SQL. `?` or `$1` in it stands for one of `values`, and `$name` for one of `named`.
+
+        The rows have the values of JSON, so a time is a text. An answer that breaks off raises an exception.
+        """
+        if values and named:
+            raise ValueError("give the parameters either in order or by name")
+        body = json.dumps({"sql": sql, "parameters": named or values}, default=_as_json, allow_nan=False).encode()
+        with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": "application/json"}) as answer:
+            try:
+                text = answer.read()
+            except http.client.IncompleteRead as broken:
+                text = broken.partial
+        try:
+            return list(json.loads(text))
+        except ValueError:
+            _, has_reason, reason = text.rpartition(b'"Loghold broke this answer off: ')
+            why = reason.decode(errors="replace") if has_reason else "the connection was lost"
+            raise Problem(answer.status, "incomplete", f"the answer is incomplete: {why}") from None
 
     def find(self, dataset: str, block: int) -> dict[str, typing.Any]:
         """The chunk that holds a block."""

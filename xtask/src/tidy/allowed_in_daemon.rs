@@ -6,6 +6,21 @@ use super::allow_list::Kind::{Clocks, Files, Locks, Spawns};
 
 pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     Allowed {
+        file: "crates/budget/src/part.rs",
+        kinds: &[Clocks, Locks],
+        reason: "the order of those that wait for memory, and when one gives up",
+    },
+    Allowed {
+        file: "crates/engine/src/answer/json.rs",
+        kinds: &[Locks],
+        reason: "options that are made once",
+    },
+    Allowed {
+        file: "crates/engine/src/link.rs",
+        kinds: &[Locks, Spawns],
+        reason: "a thread reads the pipe, and the tasks of a query share the other one",
+    },
+    Allowed {
         file: "crates/loghold/src/commands/stream/batches.rs",
         kinds: &[Locks],
         reason: "input is read while what came before is sent",
@@ -81,6 +96,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "what the system says of this process stands in /proc",
     },
     Allowed {
+        file: "crates/loghold/src/server/http/query.rs",
+        kinds: &[Clocks],
+        reason: "the last words of an answer reach the socket before it is broken off",
+    },
+    Allowed {
         file: "crates/loghold/src/server/http/route.rs",
         kinds: &[Spawns],
         reason: "a destructive call ends and is noted, also if its client goes away",
@@ -144,6 +164,21 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/loghold/src/server/plans.rs",
         kinds: &[Locks],
         reason: "the daemon's output, which the sealers of all plans print to",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/query/child.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the process of the engine, whose pipe takes one reply at a time",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/query/mod.rs",
+        kinds: &[Clocks, Locks, Spawns],
+        reason: "each query has a task and a deadline, and idle engines end",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/query/tables.rs",
+        kinds: &[Locks, Spawns],
+        reason: "what a query has opened; listing many files takes a thread",
     },
     Allowed {
         file: "crates/loghold/src/server/s3/bucket_state.rs",

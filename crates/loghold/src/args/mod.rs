@@ -61,7 +61,7 @@ pub(crate) struct GlobalArguments {
     )]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
     pub(crate) data_dir: Vec<PathBuf>,
-    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records)
+    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records); `query` also has csv and parquet
     #[arg(
         short,
         long,
@@ -71,7 +71,7 @@ pub(crate) struct GlobalArguments {
         default_value_t,
         hide_possible_values = true
     )]
-    pub(crate) output: OutputFormat,
+    pub(crate) output: Output,
     /// The same as -o json
     #[arg(long, global = true, conflicts_with = "output", hide = true)]
     pub(crate) json: bool,
@@ -114,9 +114,9 @@ pub(crate) struct GlobalArguments {
     pub(crate) mirror: Vec<Mirror>,
 }
 
-/// How results are printed.
+/// The values of `-o`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(crate) enum OutputFormat {
+pub(crate) enum Output {
     /// Aligned columns.
     #[default]
     Table,
@@ -126,6 +126,19 @@ pub(crate) enum OutputFormat {
     Jsonl,
     /// Only the bytes of records, or the values of a query.
     Raw,
+    /// The rows of `query` as CSV.
+    Csv,
+    /// The rows of `query` as a Parquet file.
+    Parquet,
+}
+
+/// How this program prints results. The daemon makes the other two forms of [`Output`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OutputFormat {
+    Table,
+    Json,
+    Jsonl,
+    Raw,
 }
 
 #[derive(Debug, Subcommand)]
@@ -133,7 +146,10 @@ pub(crate) enum Command {
     /// Append JSON, CSV or lines of text to a stream
     #[command(after_help = stream::APPEND_HELP)]
     Append(stream::AppendArguments),
-    #[command(after_help = stream::SQL_HELP, about = "Query the tables of streams with DuckDB")]
+    /// Answer SQL over the tables of streams
+    #[command(after_help = stream::QUERY_HELP)]
+    Query(stream::QueryArguments),
+    #[command(after_help = stream::SQL_HELP, about = "Open DuckDB on the tables of streams")]
     Sql(stream::SqlArguments),
     /// Print the last records of a stream, and follow it
     Tail(stream::TailArguments),

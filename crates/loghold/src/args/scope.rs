@@ -32,7 +32,7 @@ const WITH_DATA_DIR: [&str; 15] = [
 const WITH_STORE: [&str; 8] = ["backup", "seal", "read", "find", "store", "fleet", "serve", "config"];
 
 /// The commands that send HTTP requests to a daemon.
-const WITH_SERVER: [&str; 7] = ["append", "sql", "tail", "streams", "stream", "status", "top"];
+const WITH_SERVER: [&str; 8] = ["append", "query", "sql", "tail", "streams", "stream", "status", "top"];
 
 /// What prints no results.
 const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", "man"];
@@ -43,8 +43,8 @@ const PARAMETERS: &str = "Parameters, which never change";
 
 /// The commands of the help, by what people want to do.
 const JOBS: [(&str, &[&str]); 5] = [
-    ("Most people need these six", &["serve", "append", "sql", "tail", "streams", "status"]),
-    ("Look after the daemon and its streams", &["stream", "backup", "top", "config", "store"]),
+    ("Most people need these six", &["serve", "append", "query", "tail", "streams", "status"]),
+    ("Look after the daemon and its streams", &["stream", "sql", "backup", "top", "config", "store"]),
     ("Use a single log, and choose its tables yourself", &["log", "seal", "read", "find"]),
     (
         "Keep chunks of tables on local disks",

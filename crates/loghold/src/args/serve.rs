@@ -19,7 +19,7 @@ With DIR, the first record that is sent to a name makes a stream and its table:
 
   loghold serve ./data &
   curl -d '{\"id\":7,\"total\":19.99}' localhost:9700/v1/streams/orders/records
-  loghold sql 'SELECT count(*), sum(total) FROM orders'
+  loghold query 'SELECT count(*), sum(total) FROM orders'
 
 A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \
 reads it with the credentials of its environment. Engines need none:
@@ -141,6 +141,17 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
     pub(crate) memory: Option<u64>,
+    /// Run at most this many SQL queries at a time, each in a process of its own; 0 answers no SQL
+    #[arg(help_heading = ADVANCED, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
+    pub(crate) queries: usize,
+    #[arg(
+        help = "Let one SQL query take this much memory, besides --memory [default: 1GiB, or its part of what --memory leaves]"
+    )]
+    #[arg(help_heading = ADVANCED, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
+    pub(crate) query_memory: Option<u64>,
+    /// End an SQL query after this time, which is 10m at most
+    #[arg(help_heading = ADVANCED, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
+    pub(crate) query_time: Duration,
     /// Read more settings from this TOML file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
@@ -319,6 +330,30 @@ pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
         return Err(format!("that is {}, and the daemon needs {least} at least", show_bytes(bytes)));
     }
     Ok(bytes)
+}
+
+/// With less memory, the engine cannot read one row group.
+pub(crate) const QUERY_BYTES_MIN: u64 = 128 << 20;
+
+pub(crate) fn parse_query_memory(text: &str) -> Result<u64, String> {
+    let least = || format!("a query needs {} at least", show_bytes(QUERY_BYTES_MIN));
+    Some(parse_bytes(text)?).filter(|bytes| *bytes >= QUERY_BYTES_MIN).ok_or_else(least)
+}
+
+pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
+    text.trim()
+        .parse()
+        .ok()
+        .filter(|count| *count <= 256)
+        .ok_or_else(|| "it is a number from 0 to 256".to_owned())
+}
+
+/// The files of unsealed records are kept for no longer.
+pub(crate) fn parse_query_time(text: &str) -> Result<Duration, String> {
+    let possible = Duration::from_millis(100)..=sealer::Objects::KEPT_FOR;
+    Some(parse_duration(text)?)
+        .filter(|time| possible.contains(time))
+        .ok_or_else(|| "it is between 100ms and 10m".to_owned())
 }
 
 /// A bucket: what engines call it, and where it is.

@@ -12,7 +12,7 @@ use data_manager::options::{DataDir, Network, Options};
 use data_manager::sources::FileSource;
 
 use crate::args::dir::misread;
-use crate::args::{GlobalArguments, OutputFormat};
+use crate::args::{GlobalArguments, Output, OutputFormat};
 use crate::process::exit::{Failure, Outcome};
 
 /// The variable that names the data directories.
@@ -71,7 +71,13 @@ impl Settings {
         Settings {
             data_dirs,
             options,
-            format: if arguments.json { OutputFormat::Json } else { arguments.output },
+            format: match arguments.output {
+                _ if arguments.json => OutputFormat::Json,
+                Output::Json => OutputFormat::Json,
+                Output::Jsonl => OutputFormat::Jsonl,
+                Output::Raw => OutputFormat::Raw,
+                Output::Table | Output::Csv | Output::Parquet => OutputFormat::Table,
+            },
             given: arguments.clone(),
         }
     }

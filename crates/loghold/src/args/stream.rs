@@ -1,4 +1,4 @@
-//! The commands that ask a daemon about its streams: `append`, `tail`, `streams`, `stream` and `sql`.
+//! The commands that ask a daemon about its streams: `append`, `tail`, `streams`, `stream`, `query` and `sql`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,6 +28,15 @@ Examples:
   loghold append orders orders.csv
   tail -F app.log | loghold append app --format lines";
 
+pub(crate) const QUERY_HELP: &str = "\
+The daemon answers, with every record that it has acknowledged. Write the SQL as for DuckDB. SHOW TABLES lists the tables, and DESCRIBE NAME the columns of one.
+
+-o json, jsonl, csv and parquet print the rows in these formats. -o raw prints only values, with a tab between them.
+
+Examples:
+  loghold query 'SELECT customer.city, sum(total) FROM orders GROUP BY ALL'
+  loghold query -o parquet 'SELECT * FROM orders' > orders.parquet";
+
 pub(crate) const SQL_HELP: &str = "\
 This runs the duckdb on the PATH, 1.4 or later, with its extensions iceberg, avro and httpfs. The tables of all streams are attached as lh. The exit code is DuckDB's, or 127 if there is no duckdb.
 
@@ -37,14 +46,14 @@ Example:
   loghold sql 'SELECT count(*), sum(total) FROM orders'";
 
 const ERASE_HELP: &str = "\
-The input has values of the column _record: one on each line, or as `loghold sql` prints them with -o json, jsonl or raw.
+Without --where, the input has values of the column _record: one on each line, or as `loghold query` prints them with -o json, jsonl or raw.
 
 The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. The log loses these records and all earlier ones, as soon as its consumers have read them. `loghold stream show` has the progress.
 
 Before you repeat an erasure after a take-over or a restore, run the query again. The number of a record that was lost goes to another one.
 
 Example:
-  loghold sql -o raw \"SELECT _record FROM orders WHERE email = 'a@example.com'\" | loghold stream erase orders --yes";
+  loghold stream erase orders --where \"email = 'a@example.com'\"";
 
 const SET_HELP: &str = "\
 The settings are:
@@ -205,11 +214,14 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Erase the records whose numbers are on stdin from the table, the store and the log
+    /// Erase some records from the table, the store and the log
     #[command(after_help = ERASE_HELP)]
     Erase {
         #[command(flatten)]
         stream: NamedStream,
+        /// Erase the rows for which this SQL is true [default: the records whose numbers are on stdin]
+        #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
+        condition: Option<String>,
         /// Do not ask first
         #[arg(short, long)]
         yes: bool,
@@ -253,6 +265,16 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct QueryArguments {
+    #[arg(help = "The query [default: the SQL on stdin]")]
+    // A query may begin with a comment.
+    #[arg(value_name = "SQL", allow_hyphen_values = true)]
+    pub(crate) sql: Option<String>,
+    #[command(flatten)]
+    pub(crate) server: ServerArguments,
 }
 
 #[derive(Debug, Args)]

@@ -18,7 +18,8 @@ use crate::args::apply::{ALL_BLOCKS, ApplyArguments, CONSUMER, PATIENCE};
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
     ConfigCommand, ServeArguments, parse_ack, parse_address, parse_advertised, parse_advertised_url,
-    parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every,
+    parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every, parse_queries,
+    parse_query_memory, parse_query_time,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::file::{
@@ -122,6 +123,9 @@ fn complete(
     over.one("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     over.one("memory", &mut serve.memory, file.memory, parse_memory)?;
+    over.one("queries", &mut serve.queries, file.queries, parse_queries)?;
+    over.one("query-memory", &mut serve.query_memory, file.query_memory, parse_query_memory)?;
+    over.one("query-time", &mut serve.query_time, file.query_time, parse_query_time)?;
     over.one("s3-advertised", &mut serve.s3_advertised, file.s3_advertised, parse_advertised_url)?;
     over.all("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;
     over.one("s3", &mut serve.s3, file.s3, parse_address)?;

@@ -6,6 +6,7 @@ pub(crate) mod fleet;
 pub(crate) mod loss;
 pub(crate) mod path;
 pub(crate) mod protocol;
+pub(crate) mod query;
 pub(crate) mod record;
 pub(crate) mod served_log;
 pub(crate) mod settings;

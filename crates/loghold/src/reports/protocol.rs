@@ -12,7 +12,7 @@ pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
 /// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
 /// code, it is [`Exit::Error`].
-pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 32] = [
+pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 34] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
     ("no_scope", 403, None, "The token does not allow this"),
@@ -24,6 +24,7 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 32] = [
     ("no_stream", 404, Some(Exit::NotFound), "There is no such stream"),
     ("no_fleet", 404, None, "This server is not part of a fleet"),
     ("no_method", 405, None, "The path does not support this method"),
+    ("not_acceptable", 406, None, "The answer has none of the accepted formats"),
     ("too_slow", 408, None, "The request did not arrive in time"),
     ("conflict", 409, None, "The log is not in the expected state"),
     ("name_taken", 409, None, "Another stream has the table of this name"),
@@ -38,6 +39,7 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 32] = [
     ("too_large", 413, None, "The request or a record is too large"),
     ("unsupported", 415, None, "The encoding of the body is not supported"),
     ("key_reused", 422, None, "Another append has used this key"),
+    ("too_much_memory", 422, None, "The query needs more memory than it may have"),
     ("corrupt", 500, Some(Exit::Corrupt), "Damage was found, and could not be repaired"),
     ("error", 500, None, "The operation failed"),
     ("source_fails", 502, Some(Exit::SourceFails), "A source or a store failed"),

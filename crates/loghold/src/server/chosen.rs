@@ -10,7 +10,7 @@ use sealer::Plan;
 use streams::path_in;
 use url::Url;
 
-use crate::args::serve::{BucketArgument, ServeArguments};
+use crate::args::serve::{BucketArgument, QUERY_BYTES_MIN, ServeArguments};
 use crate::args::settings::Settings;
 use crate::args::{self, Arguments, Command};
 use crate::config::{self, Config};
@@ -29,6 +29,14 @@ pub(super) struct Chosen {
     pub(super) served: Option<(Plan, PathBuf)>,
     /// Where the named streams are.
     pub(super) location: Option<Location>,
+}
+
+/// The bounds of each query.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueryLimits {
+    pub(super) at_once: usize,
+    pub(super) memory: u64,
+    pub(super) time: std::time::Duration,
 }
 
 impl Chosen {
@@ -69,11 +77,20 @@ impl Chosen {
                 "another directory, store or namespace for the streams needs a restart",
             ));
         }
-        let fixed =
-            |of: &ServeArguments| (of.memory, of.s3_advertised.clone(), of.journal(0), of.advertise.clone());
+        let fixed = |of: &ServeArguments| {
+            (
+                of.memory,
+                of.s3_advertised.clone(),
+                of.journal(0),
+                of.advertise.clone(),
+                of.queries,
+                of.query_memory,
+                of.query_time,
+            )
+        };
         if fixed(&newer.arguments) != fixed(&self.arguments) {
             return Err(Failure::usage(
-                "another value of memory, ack, put-every, advertise or s3-advertised needs a restart",
+                "another value of memory, ack, put-every, advertise, s3-advertised or a limit of queries needs a restart",
             ));
         }
         let door = |of: &ServeArguments| {
@@ -112,6 +129,14 @@ impl Chosen {
             ));
         }
         Budget::new(bytes)
+    }
+
+    /// The engines share the memory that the daemon leaves.
+    pub(super) fn limits_of_queries(&self) -> QueryLimits {
+        let (MemoryLimits { machine, group }, given) = (host::memory_limits(), &self.arguments);
+        let each = group.unwrap_or(machine).saturating_sub(self.memory()) / given.queries.max(1) as u64;
+        let memory = given.query_memory.unwrap_or(each.clamp(QUERY_BYTES_MIN, 1 << 30));
+        QueryLimits { at_once: given.queries, memory, time: given.query_time }
     }
 
     pub(super) fn scheme(&self) -> &'static str {

@@ -22,6 +22,7 @@ use crate::server::certificate;
 use crate::server::chosen::Chosen;
 use crate::server::jobs::JobState;
 use crate::server::plans::Logs;
+use crate::server::query::Queries;
 use crate::server::refusals::{Refusals, Sender};
 use crate::server::rights::Scope;
 use crate::server::s3::Engines;
@@ -40,6 +41,7 @@ pub(super) struct Daemon {
     pub(super) health: Health,
     pub(super) budget: Budget,
     pub(super) refusals: Refusals,
+    pub(super) queries: Arc<Queries>,
     /// The address for Kafka's clients, once it is served.
     pub(super) kafka: OnceLock<SocketAddr>,
     /// What engines connect to.
@@ -84,8 +86,9 @@ impl Daemon {
             catalog,
             credentials,
             health: Health::of(Weak::clone(own) as _),
-            budget,
             refusals: Refusals::default(),
+            queries: Queries::new(now.chosen.limits_of_queries(), &budget.answers),
+            budget,
             kafka: OnceLock::new(),
             engines_server,
             refused: Mutex::default(),
@@ -137,6 +140,7 @@ impl Daemon {
         loop {
             let fetched_bytes = self.now().worker.hold.totals().fetched_bytes;
             self.jobs().iter().for_each(|job| job.look(fetched_bytes));
+            self.queries.end_idle_engines();
             self.catalog.look_again().await;
             tokio::time::sleep(LOOK_EVERY).await;
         }

@@ -18,6 +18,7 @@ mod operations;
 mod patience;
 mod peers;
 mod plans;
+mod query;
 mod refusals;
 mod rights;
 mod s3;
@@ -275,7 +276,7 @@ fn say(daemon: &Daemon, sockets: &Sockets) {
     let (now, [_, http, _]) = (daemon.now(), sockets.addresses());
     daemon.notes().say(&match (daemon.streams.site().zip(http), now.engines.address) {
         (Some((site, http)), _) => format!(
-            "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold sql`; their Parquet goes to {}/{}; ^C stops",
+            "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; their Parquet goes to {}/{}; ^C stops",
             now.chosen.scheme(),
             without_secrets(site.store.url()),
             site.namespace

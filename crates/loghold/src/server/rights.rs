@@ -1,8 +1,8 @@
-//! `Rights`: what a token or a key may do, and to which streams. Pure.
+//! `Rights`: what a token or a key may do, and to which streams.
 
 use std::sync::{Arc, LazyLock};
 
-use streams::expect_stream_name;
+use streams::{Streams, expect_stream_name};
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -121,6 +121,14 @@ impl Rights {
 
     pub(super) fn has_for_some(&self, scope: Scope) -> bool {
         self.patterns(scope).next().is_some()
+    }
+
+    /// Returns whether it may read a table, or know of a namespace. With patterns, it has only the tables of its streams.
+    pub(super) fn reads_table(&self, streams: &Streams, namespace: &str, table: Option<&str>) -> bool {
+        let is_own =
+            |table| streams.name_of_table(table).is_some_and(|stream| self.has_for(Scope::Read, &stream));
+        self.has(Scope::Read)
+            || (streams.site().is_some_and(|site| site.namespace == namespace) && table.is_none_or(is_own))
     }
 
     /// Returns whether it may know of a stream.

@@ -9,7 +9,7 @@ use crate::shape::{Shape, id_of};
 /// The columns of a table, as its metadata has them.
 #[derive(Debug)]
 pub(crate) struct Schema {
-    /// It grows with each change of the columns.
+    /// Other columns have another one.
     pub(crate) id: u32,
     pub(crate) last_column: u32,
     pub(crate) json: Value,
@@ -30,6 +30,7 @@ impl Schema {
     }
 
     pub(crate) fn of_shape(shape: &Shape) -> Schema {
+        let shape = shape.with_unused_pins();
         let json =
             json!({"type": "struct", "schema-id": shape.version(), "fields": fields(&shape.table_fields())});
         Schema { id: shape.version(), last_column: shape.last_field_id(), json, names: None }

@@ -21,6 +21,7 @@ mod sent;
 mod tests;
 mod time;
 mod tree;
+mod unused_pins;
 
 pub(crate) use arrays::{conform, converted};
 pub use kind::Kind;

@@ -44,10 +44,17 @@ pub(super) fn plain_name(key: &str) -> String {
 }
 
 /// Returns a name that none of the others has. SQL ignores upper and lower case.
-pub(super) fn new_name<'a>(key: &str, others: impl Iterator<Item = &'a str>, is_at_top: bool) -> String {
+pub(super) fn new_name<'a>(
+    key: &str,
+    others: impl Iterator<Item = &'a str>,
+    is_at_top: bool,
+    has_rule_2: bool,
+) -> String {
     let system = TAKEN_AT_TOP.into_iter().filter(|_| is_at_top).map(str::to_owned);
     let (plain, taken): (_, Vec<String>) =
         (plain_name(key), others.map(str::to_lowercase).chain(system).collect());
+    // ClickHouse refuses a whole table that has a field `null` in a struct. SQL finds this one by the same name.
+    let plain = if plain == "null" && !is_at_top && has_rule_2 { "Null".to_owned() } else { plain };
     let numbered = (2..=taken.len() + 2).map(|number| format!("{plain}_{number}"));
     let free = [plain.clone()].into_iter().chain(numbered).find(|name| !taken.contains(&name.to_lowercase()));
     free.expect("there are more names than taken ones")

@@ -48,7 +48,7 @@ impl Shape {
                 since: node.since,
                 widened_at: node.widened_at,
                 is_pinned: self.pins.iter().any(|pin| keys().eq(&pin.path)),
-                is_renamed: node.key != ITEMS && node.name != plain_name(&node.key),
+                is_renamed: node.key != ITEMS && !node.name.eq_ignore_ascii_case(&plain_name(&node.key)),
                 misfits: tally.misfits.times,
                 first_misfit: tally.misfits.first,
                 mend: tally.mend,
@@ -100,7 +100,7 @@ impl Shape {
             notes.extend(refused(&path_text(keys()), node));
             unused.retain(|pin| !keys().eq(&pin.path));
         });
-        notes.extend(unused.iter().map(|pin| format!("the pin of {pin} has no column yet")));
+        notes.extend(unused.iter().map(|pin| format!("the pin of {pin} has no value yet")));
         notes
     }
 }

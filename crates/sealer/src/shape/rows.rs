@@ -83,6 +83,7 @@ struct Slot {
 /// What all columns share while a record is split.
 struct Fold<'s> {
     record: u64,
+    has_rule_2: bool,
     pins: &'s [Pin],
     last_id: &'s mut u32,
     changes: &'s mut u32,
@@ -163,8 +164,17 @@ impl Rows {
         }
         let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
-        let mut fold =
-            Fold { record: id, pins, last_id, changes, leaves, objects_left: OBJECTS_MAX, items, objects };
+        let mut fold = Fold {
+            record: id,
+            has_rule_2: is_bounded,
+            pins,
+            last_id,
+            changes,
+            leaves,
+            objects_left: OBJECTS_MAX,
+            items,
+            objects,
+        };
         let (notes, is_odd) = match parsed {
             Some((Json::Map(all), is_odd)) => {
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd)
@@ -402,7 +412,7 @@ impl Fold<'_> {
         let name = if parent.kind == Kind::List {
             "element".to_owned()
         } else {
-            new_name(path.step, others, is_at_top)
+            new_name(path.step, others, is_at_top, self.has_rule_2)
         };
         slot.places.insert(path.step.to_owned(), parent.fields.len());
         slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });

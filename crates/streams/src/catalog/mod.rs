@@ -20,7 +20,7 @@ use crate::catalog::bucket::Searched;
 pub use crate::catalog::bucket::{CatalogBucket, path_in};
 use crate::catalog::names::{Found, Named, Names};
 use crate::catalog::namespace::Contents;
-pub use crate::catalog::namespace::Namespace;
+pub use crate::catalog::namespace::{Namespace, OpenTable};
 use crate::catalog::sealed::Sealed;
 use crate::catalog::search::search;
 use crate::catalog::shared_store::SharedStore;
@@ -141,12 +141,29 @@ impl Catalog {
     /// # Errors
     /// Those of [`Catalog::expect_namespace`] and of [`Namespace::load`].
     pub async fn load(&self, namespace: &str, table: &str) -> Result<Option<(IcebergTable, String)>, Error> {
-        let (dataset, table) = match self.shared_with(namespace).await {
-            Some(shared) => (shared.dataset(namespace, table).await?, RECORDS),
-            None => (Some(self.namespace(namespace).await?), table),
-        };
-        let Some(dataset) = dataset else { return Ok(None) };
+        let Some((dataset, table)) = self.dataset_with(namespace, table).await? else { return Ok(None) };
         Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
+    }
+
+    /// Like [`Catalog::load`], for an engine that needs no manifests.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::load`].
+    pub async fn open_table(&self, namespace: &str, table: &str) -> Result<Option<OpenTable>, Error> {
+        let Some((dataset, table)) = self.dataset_with(namespace, table).await? else { return Ok(None) };
+        dataset.open(table).await
+    }
+
+    /// Returns the dataset that may have a table, and the name of the table there.
+    async fn dataset_with<'t>(
+        &self,
+        namespace: &str,
+        table: &'t str,
+    ) -> Result<Option<(Arc<Namespace>, &'t str)>, Error> {
+        Ok(match self.shared_with(namespace).await {
+            Some(shared) => shared.dataset(namespace, table).await?.map(|dataset| (dataset, RECORDS)),
+            None => Some((self.namespace(namespace).await?, table)),
+        })
     }
 
     /// Returns the daemon that has a namespace, if that is another one. Only it has the records that are not sealed.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use host::locked;
-use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store};
+use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile};
 use tokio::sync::{Mutex as Turn, Semaphore};
 
 use crate::catalog::sealed::Sealed;
@@ -45,6 +45,31 @@ struct Described {
     manifests: Mutex<IcebergManifests>,
     /// Held while footers are read.
     reading: Arc<Turn<()>>,
+}
+
+/// A table at one moment. All its files can be read for [`Objects::KEPT_FOR`].
+#[derive(Debug)]
+pub struct OpenTable {
+    /// The URL of the folder with all its objects.
+    pub location: String,
+    name: String,
+    dataset: Dataset,
+    described: Arc<Described>,
+}
+
+/// What is made of a table, in the thread that has opened it.
+type Then<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
+
+impl OpenTable {
+    /// Returns its columns, as Iceberg describes them.
+    pub fn schema(&self) -> serde_json::Value {
+        self.dataset.schema_of(&self.name).unwrap_or_default()
+    }
+
+    /// Returns its files, with the ranges of the columns of some field ids. It may wait while manifests are made.
+    pub fn files(&self, columns: &[u32]) -> Vec<TableFile> {
+        self.dataset.files_of(&self.name, columns, &locked(&self.described.manifests).footers)
+    }
 }
 
 impl Namespace {
@@ -89,49 +114,76 @@ impl Namespace {
     /// # Errors
     /// [`Error::Tables`] when the store is damaged or away, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
-        let output = match &self.contents {
-            Contents::Sealed(sealed) => return self.load_of(sealed.look(self.stale_max).await?, name).await,
-            Contents::Live(output) => output,
-        };
-        output.unless_silent(self.load_of(Dataset::default(), name)).await
+        self.look(name, Namespace::describe).await
+    }
+
+    /// Like [`Namespace::load`], for an engine that needs no manifests.
+    pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Option<OpenTable>, Error> {
+        self.look(name, |_, table| Ok(Some(table))).await
+    }
+
+    async fn look<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &str,
+        then: Then<T>,
+    ) -> Result<Option<T>, Error> {
+        match &self.contents {
+            Contents::Sealed(sealed) => self.look_at(sealed.look(self.stale_max).await?, name, then).await,
+            Contents::Live(output) => {
+                output.unless_silent(self.look_at(Dataset::default(), name, then)).await
+            }
+        }
     }
 
     /// `sealed` has the tables of a dataset whose log is not here.
-    async fn load_of(self: &Arc<Self>, sealed: Dataset, name: &str) -> Result<Option<IcebergTable>, Error> {
+    async fn look_at<T: Send + 'static>(
+        self: &Arc<Self>,
+        sealed: Dataset,
+        name: &str,
+        then: Then<T>,
+    ) -> Result<Option<T>, Error> {
         let turn = Arc::clone(&self.loads).acquire_owned().await;
         let (own, name) = (Arc::clone(self), name.to_owned());
         blocking(move || {
             let dataset =
                 if let Contents::Live(output) = &own.contents { output.snapshot()? } else { sealed };
-            let table = own.describe(name, dataset);
+            let table = own.keep(name, dataset).map_or(Ok(None), |table| then(&own, table));
             drop(turn);
             table
         })
         .await
     }
 
-    fn describe(&self, name: String, dataset: Dataset) -> Result<Option<IcebergTable>, Error> {
+    /// Keeps the unsealed files of a table readable, and begins to read the footers that are missing.
+    fn keep(&self, name: String, dataset: Dataset) -> Option<OpenTable> {
         if !dataset.all_tables().any(|table| table == name) {
-            return Ok(None);
+            return None;
         }
         let described = Arc::clone(locked(&self.described).entry(name.clone()).or_default());
-        let mut manifests = locked(&described.manifests);
-        let Some(table) = dataset.iceberg(&name, &self.location, &mut manifests) else { return Ok(None) };
-        // The search passes all chunks, so the loads that come while footers are read leave it out.
-        let reading = Arc::clone(&described.reading).try_lock_owned();
-        let missing = if reading.is_ok() { manifests.footers.missing(&name, &dataset) } else { Vec::new() };
-        drop(manifests);
         self.objects.keep_head(&self.location, &dataset);
-        self.objects.keep_table(&self.location, &table)?;
-        if !missing.is_empty() {
-            let store = self.store_of_footers();
-            // Queries do not wait for the footers. After an error, the next query starts this again.
-            tokio::spawn(async move {
-                let _reading = reading;
-                described.read_footers(&store, (name, dataset), &missing).await
-            });
+        // The search passes all chunks, so the loads that come while footers are read leave it out.
+        if let Ok(reading) = Arc::clone(&described.reading).try_lock_owned() {
+            let missing = locked(&described.manifests).footers.missing(&name, &dataset);
+            if !missing.is_empty() {
+                let (store, own, of) =
+                    (self.store_of_footers(), Arc::clone(&described), (name.clone(), dataset.clone()));
+                // Queries do not wait for the footers. After an error, the next query starts this again.
+                tokio::spawn(async move {
+                    let _reading = reading;
+                    own.read_footers(&store, of, &missing).await
+                });
+            }
         }
-        Ok(Some(table))
+        Some(OpenTable { location: self.location.clone(), name, dataset, described })
+    }
+
+    fn describe(
+        &self,
+        OpenTable { name, dataset, described, .. }: OpenTable,
+    ) -> Result<Option<IcebergTable>, Error> {
+        let table = dataset.iceberg(&name, &self.location, &mut locked(&described.manifests));
+        table.iter().try_for_each(|table| self.objects.keep_table(&self.location, table))?;
+        Ok(table)
     }
 
     /// An output reads its directory itself, while the bucket's client changes threads for each read.

@@ -1,10 +1,9 @@
 """The tables of `loghold serve`, with the newest records. Made by `loghold sql-init --attach`; save it as loghold_tables.py.
 
-It needs pyiceberg, and for DataFusion pyiceberg-core, which has to fit its version: 0.10 fits 53.
+It needs pyiceberg and pyarrow.
 """
 
 from pyiceberg.catalog import load_catalog
-from pyiceberg.table import StaticTable
 
 CATALOG = load_catalog("loghold", type="rest", uri="@URL@")
 
@@ -23,8 +22,20 @@ def loghold_polars(name):
 
 
 def loghold_datafusion(context, name, table):
-    """The same for DataFusion, under a name."""
+    """The same for DataFusion, under a name.
+
+    DataFusion gets the files and the table's schema. Its own reader of Iceberg can swap the fields of a struct that has changed.
+    """
+    import pyarrow.dataset
+    import pyarrow.fs
+
     found = loghold_table(table)
-    # PyIceberg hands over no table of a catalog.
-    access = {key: value for key, value in found.io.properties.items() if key.startswith("s3.")}
-    context.register_table(name, StaticTable.from_metadata(found.metadata_location, access))
+    access = found.io.properties
+    store = pyarrow.fs.S3FileSystem(
+        endpoint_override=access["s3.endpoint"].rstrip("/"),
+        access_key=access["s3.access-key-id"],
+        secret_key=access["s3.secret-access-key"],
+        region=access["s3.region"],
+    )
+    files = [task.file.file_path.removeprefix("s3://") for task in found.scan().plan_files()]
+    context.register_dataset(name, pyarrow.dataset.dataset(files, schema=found.schema().as_arrow(), format="parquet", filesystem=store))

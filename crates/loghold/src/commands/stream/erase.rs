@@ -12,36 +12,60 @@ use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::Meter;
 use crate::commands::stream::client::{Client, PAUSE};
+use crate::commands::stream::query::cells;
 use crate::commands::stream::record_numbers;
 use crate::commands::stream::report::{Erasing, Whole};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::input::read_text;
 use crate::process::runtime::runtime;
 use crate::reports::table::StreamRow;
-use crate::terminal::confirm::confirm_after_input;
+use crate::terminal::confirm::{confirm, confirm_after_input};
 use crate::terminal::output::print_object;
 
 /// Room for the most records, with some other columns.
 const INPUT_BYTES_MAX: usize = 256 << 20;
 
-pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    erase(name, &records()?, server, settings)
+pub(super) fn run(
+    name: &str,
+    condition: Option<&str>,
+    is_confirmed: bool,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> Outcome<Exit> {
+    let client = Client::new(server, settings)?;
+    let records = condition
+        .map_or_else(records, |condition| runtime()?.block_on(records_where(&client, name, condition)))?;
+    if !is_confirmed {
+        let StreamRow { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+        let action = format!("erase {} of the table {table} for good", counted(records.len(), "record"));
+        if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
+    }
+    erase(name, &records, server, settings)
 }
 
-pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let records = records()?;
-    let StreamRow { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
-    confirm_after_input(&format!(
-        "erase {} of the table {table} for good",
-        counted(records.len(), "record")
-    ))?;
-    erase(name, &records, server, settings)
+async fn records_where(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
+    // SQL also finds a table by a name that is only like its stream's.
+    let _exists: StreamRow = client.get(&[name]).await?;
+    let sql = format!("SELECT _record FROM \"{name}\" WHERE (\n{condition}\n) LIMIT {}", ERASED_MAX + 1);
+    let (_, rows) = cells(client, &sql).await.map_err(|failure| {
+        // The place would count the text around the condition too.
+        let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
+        Failure { message: format!("nothing was erased: {cause}"), ..failure }
+    })?;
+    let records: Vec<u64> = rows.iter().filter_map(|row| row.first()?.as_ref()?.parse().ok()).collect();
+    match records.len() {
+        0 => Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased")),
+        1..=ERASED_MAX => Ok(records),
+        _ => Err(Failure::usage(format!(
+            "over {ERASED_MAX} rows fit the condition, and one erasure takes no more"
+        ))
+        .hint("nothing was erased. Erase them in parts, such as with `AND _record < NUMBER`")),
+    }
 }
 
 fn records() -> Outcome<Vec<u64>> {
     let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
-    let hint =
-        "nothing was erased. Pipe `loghold sql -o raw 'SELECT _record FROM … WHERE …'` into this command";
+    let hint = "nothing was erased. Give --where CONDITION, or pipe `loghold query -o raw 'SELECT _record FROM … WHERE …'` into this command";
     let records = record_numbers::parse(&String::from_utf8_lossy(&text))
         .map_err(|why| Failure::usage(why).hint(hint))?;
     match records.len() {

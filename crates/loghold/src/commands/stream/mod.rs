@@ -8,6 +8,7 @@ mod inputs;
 pub(crate) mod list;
 mod loss;
 mod pin;
+pub(crate) mod query;
 mod record_numbers;
 mod report;
 mod resume;
@@ -31,9 +32,8 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         StreamCommand::Set { stream, settings: wanted, yes, server } => {
             set::run(&stream.name, wanted, *yes, server, settings)
         }
-        StreamCommand::Erase { stream, yes: true, server } => erase::run(&stream.name, server, settings),
-        StreamCommand::Erase { stream, yes: false, server } => {
-            erase::run_if_confirmed(&stream.name, server, settings)
+        StreamCommand::Erase { stream, condition, yes, server } => {
+            erase::run(&stream.name, condition.as_deref(), *yes, server, settings)
         }
         StreamCommand::AcceptLoss { stream, yes: true, server } => loss::run(&stream.name, server, settings),
         StreamCommand::AcceptLoss { stream, yes: false, server } => {

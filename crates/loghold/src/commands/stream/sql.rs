@@ -85,7 +85,10 @@ fn expect_extensions() -> Outcome<()> {
         return Ok(());
     }
     let message = format!("DuckDB lacks extensions that it needs to read the tables: {}", missing.join(", "));
-    Err(Failure::new(Exit::Error, message).hint(format!("get them once with {}", install_command(&missing))))
+    Err(Failure::new(Exit::Error, message).hint(format!(
+        "get them once with {}, or use `loghold query`, which needs no DuckDB",
+        install_command(&missing)
+    )))
 }
 
 fn install_command(extensions: &[&str]) -> String {
@@ -97,7 +100,7 @@ fn not_started(error: &io::Error) -> Failure {
         return Failure::new(Exit::NotRunnable, format!("running {DUCKDB}: {error}"));
     }
     Failure::new(Exit::NoCommand, "there is no duckdb on the PATH").hint(format!(
-        "get DuckDB with `pip install duckdb-cli`, `brew install duckdb` or from https://duckdb.org/install, and its \
+        "`loghold query` answers SQL without it. Or get DuckDB with `pip install duckdb-cli`, `brew install duckdb` or from https://duckdb.org/install, and its \
          extensions with {}",
         install_command(&EXTENSIONS)
     ))

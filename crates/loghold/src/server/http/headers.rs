@@ -40,11 +40,20 @@ pub(super) fn parsed<T, E: Display>(
 
 /// Returns whether the client names this media type among those that it accepts. The weight 0 excludes it.
 pub(super) fn accepts(headers: &HeaderMap, kind: &str) -> bool {
-    let is_zero = |part: &str| part.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0_f32));
-    items(headers, &ACCEPT).iter().any(|item| {
+    accepted(headers).iter().any(|known| known == kind)
+}
+
+/// Returns the media types that the client accepts, with the best first. Those of one weight keep their order.
+pub(super) fn accepted(headers: &HeaderMap) -> Vec<String> {
+    let weighed = |item: &String| {
         let mut parts = item.split(';').map(str::trim);
-        parts.next() == Some(kind) && !parts.any(is_zero)
-    })
+        let kind = parts.next().unwrap_or_default().to_owned();
+        (kind, parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0_f32))
+    };
+    let mut all: Vec<_> =
+        items(headers, &ACCEPT).iter().map(weighed).filter(|(_, weight)| *weight > 0.0).collect();
+    all.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    all.into_iter().map(|(kind, _)| kind).collect()
 }
 
 /// Fails if the body is compressed, or encoded in another way that would have to be undone.

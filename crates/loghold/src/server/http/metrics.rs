@@ -75,6 +75,7 @@ pub(super) struct Snapshot {
     /// The bytes of the files of snapshots: in memory, and on the disk.
     pub(super) scratch: [u64; 2],
     pub(super) budget: Budget,
+    pub(super) queries: Vec<(&'static str, u64)>,
     pub(super) refusals: Vec<(Kind, u64)>,
     pub(super) catalog_answers: [u64; 3],
     pub(super) followers: Vec<FollowerLag>,
@@ -125,6 +126,7 @@ impl Snapshot {
             appends_refused: log.map(Stream::appends_refused),
             scratch: [scratch.memory_bytes(), scratch.disk_bytes()],
             budget: daemon.budget.clone(),
+            queries: daemon.queries.outcomes(),
             refusals: daemon.refusals.counts(),
             catalog_answers: api.rest.answers(),
             followers: daemon.jobs().iter().filter_map(|job| job.lag()).collect(),
@@ -224,6 +226,7 @@ impl Collector for Snapshot {
         self.write_served(&mut writer)?;
         self.write_syncs(&mut writer)?;
         self.write_refusals(&mut writer)?;
+        self.write_queries(&mut writer)?;
         memory_metrics::write(&self.budget, &mut writer)?;
         self.write_lags(&mut writer)
     }
@@ -236,6 +239,14 @@ impl Snapshot {
         self.refusals.iter().try_for_each(|(Kind { stream, token, reason }, refused)| {
             let labels = [("stream", stream.as_str()), ("token", token), ("reason", reason)];
             count(*refused).encode(metric.encode_family(&labels)?)
+        })
+    }
+
+    fn write_queries(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let help = "SQL queries that were answered, wrong, beyond a limit, failed, or left by their clients";
+        let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;
+        self.queries.iter().try_for_each(|(outcome, ended)| {
+            count(*ended).encode(metric.encode_family(&[("outcome", *outcome)])?)
         })
     }
 

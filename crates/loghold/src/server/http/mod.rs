@@ -23,6 +23,7 @@ mod page;
 mod parameters;
 mod permission;
 mod process;
+mod query;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod ready;
 #[cfg(test)]

@@ -14,12 +14,14 @@ const POLICY: &str =
 
 const JAVASCRIPT: &str = "text/javascript";
 
-const FILES: [(&str, &str, &[u8]); 17] = [
+const FILES: [(&str, &str, &[u8]); 21] = [
     ("/", "text/html; charset=utf-8", include_bytes!("page/index.html")),
     ("/page.css", "text/css", include_bytes!("page/page.css")),
     ("/streams.css", "text/css", include_bytes!("page/streams.css")),
+    ("/query.css", "text/css", include_bytes!("page/query.css")),
     ("/api.js", JAVASCRIPT, include_bytes!("page/api.js")),
     ("/buckets.js", JAVASCRIPT, include_bytes!("page/buckets.js")),
+    ("/chart.js", JAVASCRIPT, include_bytes!("page/chart.js")),
     ("/coverage.js", JAVASCRIPT, include_bytes!("page/coverage.js")),
     ("/elements.js", JAVASCRIPT, include_bytes!("page/elements.js")),
     ("/fleet.js", JAVASCRIPT, include_bytes!("page/fleet.js")),
@@ -27,7 +29,9 @@ const FILES: [(&str, &str, &[u8]); 17] = [
     ("/log.js", JAVASCRIPT, include_bytes!("page/log.js")),
     ("/page.js", JAVASCRIPT, include_bytes!("page/page.js")),
     ("/plot.js", JAVASCRIPT, include_bytes!("page/plot.js")),
+    ("/query.js", JAVASCRIPT, include_bytes!("page/query.js")),
     ("/snippets.js", JAVASCRIPT, include_bytes!("page/snippets.js")),
+    ("/sql.js", JAVASCRIPT, include_bytes!("page/sql.js")),
     ("/stream.js", JAVASCRIPT, include_bytes!("page/stream.js")),
     ("/streams.js", JAVASCRIPT, include_bytes!("page/streams.js")),
     ("/verdict.js", JAVASCRIPT, include_bytes!("page/verdict.js")),

@@ -101,6 +101,7 @@ impl Snapshot {
             log_free_bytes: Some(1),
             appends_refused: Some(0),
             fleet: Some(fleet::Outlook::default()),
+            queries: vec![("answered", 0)],
             ..Snapshot::default()
         }
     }

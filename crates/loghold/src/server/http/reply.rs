@@ -9,6 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 
 use crate::process::exit::Failure;
+use crate::process::secrets::without_passwords;
 use crate::reports::protocol::CODES;
 
 pub(super) const JSON: &str = "application/json";
@@ -100,6 +101,9 @@ pub(super) struct Problem {
     pub(super) detail: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
+    /// The line and the column of a fault in SQL, both from 1 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    place: Option<Box<(u64, u64)>>,
     /// The methods that a path takes, for the header `Allow`.
     #[serde(skip)]
     allow: Option<String>,
@@ -112,7 +116,7 @@ impl Problem {
         debug_assert!(known.is_some(), "{code} has no status");
         let (status, title) =
             known.map_or((500, "The operation failed"), |(_, status, _, title)| (*status, *title));
-        Problem { title, status, code, detail: detail.into(), hint: None, allow: None }
+        Problem { title, status, code, detail: detail.into(), hint: None, place: None, allow: None }
     }
 
     /// `methods` are joined by "and".
@@ -165,6 +169,24 @@ impl Problem {
 impl From<budget::Busy> for Problem {
     fn from(busy: budget::Busy) -> Problem {
         Problem::new("busy", busy.to_string())
+    }
+}
+
+impl From<query_wire::Fault> for Problem {
+    fn from(fault: query_wire::Fault) -> Problem {
+        use query_wire::Cause;
+        let code = match fault.cause {
+            Cause::Query => "invalid",
+            Cause::NoTable => "not_found",
+            Cause::Memory => "too_much_memory",
+            Cause::Time => "timed_out",
+            Cause::Busy => "busy",
+            Cause::Table => "source_fails",
+            Cause::Engine => "error",
+        };
+        let at = fault.place.map(|(line, column)| format!(" (line {line}, column {column})"));
+        let detail = without_passwords(&fault.what).into_owned() + &at.unwrap_or_default();
+        Problem { hint: fault.hint, place: fault.place.map(Box::new), ..Problem::new(code, detail) }
     }
 }
 

@@ -2,14 +2,17 @@
 
 use hyper::Method;
 
+use crate::reports::query::{ARROW, CSV, PARQUET};
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
 use crate::server::http::route::{Path, Route};
-use crate::server::http::{hold, log, metrics, overview, ready, settings, streams, upkeep};
+use crate::server::http::{hold, log, metrics, overview, query, ready, settings, streams, upkeep};
 use crate::server::rights::Scope::{Administer, Append, Monitor, Read};
 
 const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
 
 const SEND: &str = "Append records: an object, an array or lines of JSON, which may be packed with gzip or zstd. The first append makes the stream and its table. Either all records are appended or none";
+
+const QUERY: &str = "Answer SQL, which is the body, or `sql` in a JSON object beside `parameters`. `Accept` chooses the format";
 
 const PIN: &str = "Choose the type of a column. The answer comes when all rows have it";
 
@@ -110,6 +113,11 @@ fn of_streams() -> Vec<Route> {
     vec![
         get("/v1/streams", "The streams, with their rows, rates, lags and sizes")
             .in_thread(streams::list)
+            .for_some(),
+        Path(Method::POST, "/v1/query", Some(Read), QUERY)
+            .at_once(query::answer)
+            .taking("text/plain")
+            .giving(&[LINES, JSON, CSV, ARROW, PARQUET])
             .for_some(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers").at_once(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")

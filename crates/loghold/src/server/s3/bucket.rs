@@ -38,9 +38,9 @@ pub(super) struct OpenBucket {
     pub(super) catalogued: Arc<CatalogBucket>,
     pub(super) state: Arc<BucketState>,
     /// The name of the bucket in the locations of tables.
-    alias: String,
+    pub(super) alias: String,
     /// Its objects and the files of snapshots.
-    store: AnyStore,
+    pub(super) store: AnyStore,
     /// The same with its listings.
     plain: Bucket,
     lister: Arc<dyn Lister>,

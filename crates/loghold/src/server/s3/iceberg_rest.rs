@@ -159,7 +159,7 @@ impl Rest {
                     return plain(json!({"namespaces": []}));
                 }
                 let mut names = self.catalog.names().await;
-                names.retain(|name| self.shows(&rights, name, None));
+                names.retain(|name| rights.reads_table(&self.streams, name, None));
                 plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
             }
             ["namespaces", namespace] => {
@@ -168,7 +168,7 @@ impl Rest {
             }
             ["namespaces", namespace, "tables"] => {
                 let mut tables = self.catalog.tables(&dotted(namespace)).await?;
-                tables.retain(|table| self.shows(&rights, namespace, Some(table)));
+                tables.retain(|table| rights.reads_table(&self.streams, namespace, Some(table)));
                 let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
                 plain(json!({"identifiers": names.collect::<Vec<_>>()}))
             }
@@ -211,24 +211,16 @@ impl Rest {
         Ok((answer, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
     }
 
-    /// A key with patterns sees only the tables of its streams, and their namespace.
-    fn shows(&self, rights: &Rights, namespace: &str, table: Option<&str>) -> bool {
-        let is_own = |table| {
-            self.streams.name_of_table(table).is_some_and(|stream| rights.has_for(Scope::Read, &stream))
-        };
-        rights.has(Scope::Read)
-            || (self.streams.site().is_some_and(|site| site.namespace == namespace)
-                && table.is_none_or(is_own))
-    }
-
     /// What a key may not see does not exist for it.
     fn expect_visible(&self, rights: &Rights, path: &[&str]) -> Result<(), Problem> {
         match path {
-            ["namespaces", namespace, "tables", table] if !self.shows(rights, namespace, Some(table)) => {
+            ["namespaces", namespace, "tables", table]
+                if !rights.reads_table(&self.streams, namespace, Some(table)) =>
+            {
                 let what = format!("{namespace} has no table {table} that this key may read");
                 Err(Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what))
             }
-            ["namespaces", namespace, ..] if !self.shows(rights, namespace, None) => {
+            ["namespaces", namespace, ..] if !rights.reads_table(&self.streams, namespace, None) => {
                 Err(streams::Error::NoDataset(format!(
                     "there is no namespace {namespace} that this key may read"
                 ))

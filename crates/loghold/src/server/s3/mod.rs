@@ -18,6 +18,8 @@ use budget::Room;
 use chunk_store::missing_dir;
 use http_server::Server;
 use object_cache::{Cache, CacheOptions};
+use object_store::ObjectStore;
+use object_store::path::Path;
 use s3_endpoint::{Endpoint, Proxy};
 use sealer::Objects;
 use streams::{Catalog, Output, Streams, TableCopies};
@@ -79,6 +81,10 @@ pub(super) struct Engines {
     pub(super) address: Option<SocketAddr>,
     buckets: Buckets,
 }
+
+/// The files of tables, for the daemon's own engine. It reads them through the same cache as other engines.
+#[derive(Debug)]
+pub(super) struct Files(Vec<Arc<OpenBucket>>);
 
 impl Front {
     pub(super) fn new(
@@ -209,10 +215,23 @@ impl Front {
     }
 }
 
+impl Files {
+    /// Returns where an object is that the catalog names by its URL.
+    pub(super) fn object_at(&self, url: &str) -> Option<(&dyn ObjectStore, Path)> {
+        let (alias, path) = url.strip_prefix("s3://")?.split_once('/')?;
+        let bucket = self.0.iter().find(|bucket| bucket.alias == alias)?;
+        Some((&*bucket.store, Path::parse(path).ok()?))
+    }
+}
+
 impl Engines {
     /// Returns the cache, and the most bytes that it may have.
     pub(super) fn cache(&self) -> Option<(&Cache, u64)> {
         self.buckets.cache.as_ref().map(|(cache, _, bytes_max)| (cache, *bytes_max))
+    }
+
+    pub(super) fn files(&self) -> Files {
+        Files(self.buckets.open.clone())
     }
 
     pub(super) fn answers_from_memory(&self) -> u64 {

@@ -29,7 +29,8 @@
  *   misfits: number, first_misfit: number | null, mend: string | null }} Column
  * @typedef {StreamRow & { next: number, consumers: Consumer[], columns: Column[], notes: string[], expire: string[],
  *   erasing: { in_table: number } | null }} Stream
- * @typedef {{ columns: string[], rows: (string | null)[][] }} Rows
+ * @typedef {{ name: string, type: string }} Heading
+ * @typedef {{ columns: Heading[], rows: (string | null)[][], hasMore: boolean }} Rows
  * @typedef {{ samples: { unix_ms: number, fetched_bytes: number }[] }} History
  * @typedef {{ blocks: Blocks, runs: (Blocks & { part: string })[] }} Coverage
  * @typedef {{ name: string, state: string, chunks: number, chunks_missing: number, plan: number, capacity: number, rack: string | null,
@@ -49,11 +50,13 @@ const ANSWER_MS_MAX = 15_000;
 export class Refused extends Error {
   /**
    * @param {number} status
-   * @param {{ code?: string, detail?: string }} problem
+   * @param {{ code?: string, detail?: string, hint?: string, place?: [number, number] }} problem
    */
   constructor(status, problem) {
     super(problem.detail ?? `the daemon has answered with the status ${status}`);
     this.status = status;
+    this.hint = problem.hint;
+    this.place = problem.place;
     this.isAboutToken = status === 401 || problem.code === "no_scope";
   }
 }
@@ -74,7 +77,8 @@ export function keepToken(token) {
  */
 async function ask(path, more) {
   const token = sessionStorage.getItem(TOKEN);
-  const answer = await fetch(path, { ...more, headers: token ? { Authorization: `Bearer ${token}` } : {} });
+  const headers = { ...more.headers, ...(token ? { Authorization: `Bearer ${token}` } : {}) };
+  const answer = await fetch(path, { ...more, headers });
   if (!answer.ok) {
     throw new Refused(answer.status, await answer.json().catch(() => ({})));
   }
@@ -89,6 +93,46 @@ async function ask(path, more) {
 export async function get(path) {
   const answer = await ask(path, { signal: AbortSignal.timeout(ANSWER_MS_MAX) });
   return answer.json();
+}
+
+/**
+ * @param {string} sql
+ * @param {string} format
+ * @param {AbortSignal} signal
+ */
+export function query(sql, format, signal) {
+  return ask("v1/query", { method: "POST", body: JSON.stringify({ sql }), headers: { Accept: format }, signal });
+}
+
+/**
+ * Returns the first rows that answer SQL, as texts. Leaving the answer early ends the query.
+ * @param {string} sql
+ * @param {number} rowsMax
+ * @param {AbortSignal} signal
+ * @returns {Promise<Rows>}
+ */
+export async function firstRows(sql, rowsMax, signal) {
+  const answer = await query(sql, "application/x-loghold-cells", signal);
+  const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
+  /** @type {string[]} */
+  const lines = [];
+  let rest = "";
+  while (reader && lines.length <= rowsMax + 1) {
+    const { done, value } = await reader.read().catch(() => ({ done: true, value: "?" }));
+    if (done) {
+      signal.throwIfAborted();
+      if (rest || value) {
+        throw new Error(rest.startsWith('"Loghold') ? rest.slice(1) : "the answer has broken off");
+      }
+      break;
+    }
+    const more = (rest + value).split("\n");
+    rest = more.pop() ?? "";
+    lines.push(...more.filter(Boolean).slice(0, rowsMax + 2));
+  }
+  reader?.cancel().catch(() => {});
+  const [columns, ...rows] = lines.slice(0, rowsMax + 1).map((line) => JSON.parse(line));
+  return { columns, rows, hasMore: lines.length > rowsMax + 1 };
 }
 
 /**

@@ -6,6 +6,7 @@ import { find, write } from "./elements.js";
 import { drawFleet } from "./fleet.js";
 import { drawDownloads, drawHold, isHoldUsed } from "./hold.js";
 import { drawLog, drawSealing } from "./log.js";
+import { forgetQuery } from "./query.js";
 import { drawStream } from "./stream.js";
 import { drawStreams, streamInAddress } from "./streams.js";
 import { drawVerdict, say } from "./verdict.js";
@@ -97,10 +98,10 @@ const askForStreams = oneAtATime(async (now) => {
   }
 });
 
-const askForStream = oneAtATime(async () => {
+const askForStream = oneAtATime(async (now) => {
   const stream = streamInAddress();
   if (stream !== null && listing) {
-    await drawStream(stream, listing).catch(() => {
+    await drawStream(stream, listing, now).catch(() => {
       write("#stream .soft", "The daemon does not answer about this stream, so these figures are old.");
     });
   }
@@ -178,6 +179,7 @@ function watch() {
     // They still show the stream that was looked at before.
     [find("#stream").hidden, find("#about").hidden] = [true, true];
     scrollTo(0, 0);
+    forgetQuery();
     drawTop();
     askForStream();
   });

@@ -53,7 +53,7 @@ export function forReading(table, { engines, needs_key: needsKey }) {
     `table = load_catalog("lh", type="rest", uri="${catalog}"${inPython}).load_table("${table}")`,
   ];
   const lines = {
-    Shell: [command("sql", [`SELECT * FROM "${name}" LIMIT 10`])],
+    Shell: [command("query", [`SELECT * FROM "${name}" LIMIT 10`])],
     DuckDB: [
       `ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT '${catalog}', ${inDuckdb});`,
       `SELECT * FROM lh."${namespace}"."${name}" LIMIT 10;`,

@@ -1,10 +1,12 @@
-// The view of one stream: its figures, its columns, its newest rows, and the lines to copy.
+// The view of one stream: its figures, its columns, its query box, and the lines to copy.
 
-import { get, Refused } from "./api.js";
+import { firstRows, get, Refused } from "./api.js";
 import { element, find, put, showTable, write } from "./elements.js";
 import { showConsumers } from "./log.js";
 import { plot, plotInWords } from "./plot.js";
+import { drawQuery, forgetQuery } from "./query.js";
 import { command, copyable, forReading, forSending, showSnippets } from "./snippets.js";
+import { recordsByMinute } from "./sql.js";
 import { streamInAddress, unsealed } from "./streams.js";
 import { bytes, counted, number, rate, sentence } from "./words.js";
 
@@ -14,21 +16,17 @@ const SEALER = "sealer";
 const CONSUMERS_MAX = 100;
 const MISFITS_MAX = 20;
 
-/** The newest rows show at most this many of the user's columns. */
-const COLUMNS_MAX = 60;
+const MINUTE_MS = 60_000;
 
-/** The columns that every table has. The first is shown before the user's, and the others after them if they have a value. */
-const FIRST = ["_record"];
-const LAST = ["_rest", "_exact", "_raw", "_type", "_key", "_headers", "_sent_at", "_tombstone", "_appended_at"];
-
-/** The state of the table whose rows are shown. They are only read again when it changes. */
-let rowsOf = "";
+/** The daemon counts records from its start on. These are a stream's earlier ones, by their minute since 1970. */
+let earlier = { of: "", minutes: new Map() };
 
 /**
  * @param {string} name
  * @param {import("./api.js").Listing} listing
+ * @param {import("./api.js").Overview} now
  */
-export async function drawStream(name, listing) {
+export async function drawStream(name, listing, now) {
   const path = `v1/streams/${encodeURIComponent(name)}`;
   /** @type {import("./api.js").Stream | Refused} */
   const stream = await get(`${path}?last-hour`).catch(refusal);
@@ -40,6 +38,7 @@ export async function drawStream(name, listing) {
   find("#about").hidden = stream instanceof Refused;
   if (stream instanceof Refused) {
     write("#stream .soft", sentence(stream.message));
+    forgetQuery();
     return;
   }
   const expires = stream.expire.length
@@ -52,19 +51,8 @@ export async function drawStream(name, listing) {
   showConsumers("#consumers", consumers.toSorted((one, other) => other.lag - one.lag).slice(0, CONSUMERS_MAX));
   showSnippets("#send .snippets", forSending(name, listing));
   showSnippets("#read .snippets", forReading(stream.table, listing));
-  const state = JSON.stringify([name, stream.next, stream.rows, stream.columns, stream.erasing?.in_table]);
-  const isOther = !rowsOf.startsWith(JSON.stringify([name]).slice(0, -1));
-  // New rows would move the text that somebody is about to copy.
-  const isSelected = getSelection()?.type === "Range" && find("#newest").contains(getSelection()?.anchorNode ?? null);
-  if (state !== rowsOf && (isOther || !isSelected)) {
-    if (isOther) {
-      find("#newest").hidden = true;
-    }
-    /** @type {import("./api.js").Rows | Refused} */
-    const rows = await get(`${path}/rows`).catch(refusal);
-    rowsOf = rows instanceof Refused ? JSON.stringify([name]) : state;
-    drawRows(rows);
-  }
+  drawQuery(stream);
+  await drawHour(stream, now);
 }
 
 /**
@@ -90,8 +78,33 @@ function drawFigures(stream) {
     find("#figures dl"),
     figures.map(([name, value]) => element("div", {}, element("dt", {}, name), element("dd", {}, value))),
   );
-  put(find("#hour .drawing"), [plot(stream.last_hour)]);
-  write("#hour p", `${plotInWords(stream.last_hour)} The plot begins anew when the daemon starts.`);
+}
+
+/**
+ * @param {import("./api.js").Stream} stream
+ * @param {import("./api.js").Overview} now
+ */
+async function drawHour(stream, { began_unix_ms: beganMs, unix_ms: nowMs }) {
+  const [of, count] = [`${stream.name} ${beganMs}`, stream.last_hour.length];
+  const first = Math.floor(nowMs / MINUTE_MS) - count + 1;
+  let lacking = "";
+  if (earlier.of !== of && first * MINUTE_MS < beganMs) {
+    const sql = recordsByMinute(stream, first * MINUTE_MS, beganMs);
+    const rows = await firstRows(sql, count, AbortSignal.timeout(MINUTE_MS)).then(
+      ({ rows }) => rows,
+      () => null,
+    );
+    earlier = {
+      of: rows ? of : "",
+      minutes: new Map(rows?.map(([minute, records]) => [Number(minute), Number(records)])),
+    };
+    lacking = rows ? "" : " The plot lacks the records from before the daemon's start.";
+  }
+  const minutes = stream.last_hour.map(
+    (records, at) => records + ((earlier.of === of && earlier.minutes.get(first + at)) || 0),
+  );
+  put(find("#hour .drawing"), [plot(minutes)]);
+  write("#hour p", plotInWords(minutes) + lacking);
 }
 
 /** @param {import("./api.js").Stream} stream */
@@ -121,22 +134,4 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
   const others = [...notes, ...gone, ...erased].map((note) => element("li", {}, sentence(note)));
   put(find("#findings ul"), [...findings, ...others]);
   find("#findings").hidden = findings.length + others.length === 0;
-}
-
-/** @param {import("./api.js").Rows | Refused} newest */
-function drawRows(newest) {
-  const { columns, rows } = newest instanceof Refused ? { columns: [], rows: [] } : newest;
-  /** @param {string} name */
-  const hasValue = (name) => rows.some((row) => (row[columns.indexOf(name)] ?? null) !== null);
-  const own = columns.filter((name) => !FIRST.includes(name) && !LAST.includes(name));
-  const kept = own.length > COLUMNS_MAX ? own.filter(hasValue).slice(0, COLUMNS_MAX) : own;
-  const shown = [...FIRST, ...kept, ...LAST.filter(hasValue)];
-  /** @param {(string | null)[]} row */
-  const cells = (row) => shown.map((name) => row[columns.indexOf(name)] ?? element("i", { class: "soft" }, "null"));
-  showTable("#newest", rows.length ? shown : [], rows.map(cells));
-  find("#newest").hidden = false;
-  const hidden = own.length - kept.length;
-  const more = hidden ? `The table has ${counted(hidden, "more column")}.` : "";
-  const none = newest instanceof Refused ? `The rows cannot be read: ${newest.message}.` : "The table has no rows.";
-  write("#newest .more", rows.length ? more : none);
 }

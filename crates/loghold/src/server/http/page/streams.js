@@ -14,7 +14,19 @@ const ADDRESS = "#/streams/";
 
 /** Returns the name of the stream that the address of the page asks for. */
 export function streamInAddress() {
-  return location.hash.startsWith(ADDRESS) ? location.hash.slice(ADDRESS.length) || null : null;
+  return location.hash.startsWith(ADDRESS) ? location.hash.slice(ADDRESS.length).split("?")[0] || null : null;
+}
+
+export function queryInAddress() {
+  return new URLSearchParams(location.hash.replace(/^[^?]*/, "")).get("sql");
+}
+
+/**
+ * @param {string} stream
+ * @param {string | null} sql
+ */
+export function addressOf(stream, sql) {
+  return ADDRESS + stream + (sql === null ? "" : `?${new URLSearchParams({ sql })}`);
 }
 
 /**

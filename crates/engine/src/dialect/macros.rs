@@ -1,0 +1,208 @@
+//! The functions and operators of `DuckDB` that `DataFusion` has under another name or in another form.
+
+use std::mem;
+use std::ops::ControlFlow;
+
+use datafusion::error::Result;
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ObjectName, Statement, Value, visit_expressions_mut,
+};
+
+use crate::dialect::grammar::expression;
+use crate::dialect::{finished, visited};
+use crate::fault::wrong;
+
+const RENAMED: [(&str, &str); 16] = [
+    ("approx_count_distinct", "approx_distinct"),
+    ("approx_quantile", "approx_percentile_cont"),
+    ("first", "first_value"),
+    ("group_concat", "string_agg"),
+    ("last", "last_value"),
+    ("lcase", "lower"),
+    ("len", "length"),
+    ("list", "array_agg"),
+    ("listagg", "string_agg"),
+    ("regexp_matches", "regexp_like"),
+    ("split", "string_to_array"),
+    ("str_split", "string_to_array"),
+    ("strftime", "to_char"),
+    ("string_split", "string_to_array"),
+    ("strptime", "to_timestamp"),
+    ("ucase", "upper"),
+];
+
+/// Each function of one time, with its name in `date_part`.
+const PARTS: [(&str, &str); 16] = [
+    ("year", "year"),
+    ("quarter", "quarter"),
+    ("month", "month"),
+    ("week", "week"),
+    ("weekofyear", "week"),
+    ("day", "day"),
+    ("dayofmonth", "day"),
+    ("dayofweek", "dow"),
+    ("weekday", "dow"),
+    ("isodow", "isodow"),
+    ("dayofyear", "doy"),
+    ("hour", "hour"),
+    ("minute", "minute"),
+    ("second", "second"),
+    ("millisecond", "millisecond"),
+    ("microsecond", "microsecond"),
+];
+
+const SECONDS: [(&str, u32); 4] = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)];
+
+/// Returns the names of most functions here, for suggestions.
+pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
+    RENAMED.iter().chain(&PARTS).map(|(name, _)| *name).chain([
+        "arg_max",
+        "arg_min",
+        "count_if",
+        "date_diff",
+        "time_bucket",
+    ])
+}
+
+pub(super) fn expand(statement: &mut Statement) -> Result<()> {
+    finished(visit_expressions_mut(statement, |expr| visited(expand_one(expr))))
+}
+
+fn expand_one(expr: &mut Expr) -> Result<()> {
+    let taken = |part: &mut Expr| mem::replace(part, Expr::value(Value::Null));
+    match expr {
+        Expr::BinaryOp { left, op: op @ (BinaryOperator::Arrow | BinaryOperator::LongArrow), right } => {
+            let sql = if *op == BinaryOperator::Arrow {
+                "json_extract($1, $2)"
+            } else {
+                "json_extract_string($1, $2)"
+            };
+            *expr = filled(sql, &[&taken(left), &taken(right)])?;
+        }
+        Expr::Cast { expr: value, data_type: DataType::JSON, .. } => {
+            *expr = filled("json_extract($1, '$')", &[&taken(value)])?
+        }
+        Expr::Cast {
+            expr: value,
+            data_type: DataType::Int(_) | DataType::Integer(_) | DataType::BigInt(_) | DataType::SmallInt(_),
+            ..
+        } => {
+            **value = filled("rounded_if_fraction($1)", &[&taken(value)])?;
+        }
+        Expr::Function(function) => {
+            let name = function.name.to_string().to_lowercase();
+            let name = RENAMED.iter().find(|(known, _)| *known == name).map_or(&*name, |(_, other)| {
+                function.name = ObjectName::from(vec![Ident::new(*other)]);
+                other
+            });
+            if let Some(arguments) = arguments(function)
+                && let Some(sql) = meaning(name, &arguments)?
+            {
+                *expr = with_clauses(filled(&sql, &arguments)?, function)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn arguments(function: &Function) -> Option<Vec<&Expr>> {
+    let FunctionArguments::List(list) = &function.args else { return None };
+    list.args
+        .iter()
+        .map(
+            |one| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = one { Some(expr) } else { None },
+        )
+        .collect()
+}
+
+/// Returns the SQL that a call stands for, with `$1` for its first argument.
+fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
+    let first = || arguments.first().map(|first| first.to_string().to_lowercase()).unwrap_or_default();
+    let sql = match (name, arguments.len()) {
+        (_, 1) if let Some((_, part)) = PARTS.iter().find(|(known, _)| *known == name) => {
+            &format!("date_part('{part}', $1)::BIGINT")
+        }
+        ("epoch", 1) => "date_part('epoch', $1)",
+        ("dayname", 1) => "to_char($1, '%A')",
+        ("monthname", 1) => "to_char($1, '%B')",
+        ("date", 1) => "$1::DATE",
+        ("date_diff" | "datediff", 3) => &boundaries(first().trim_matches('\'').trim_end_matches('s'))?,
+        // Buckets of months begin with a year, and all others on a Monday.
+        ("time_bucket", 2) if ["mon", "year", "quarter"].iter().any(|unit| first().contains(unit)) => {
+            "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
+        }
+        ("time_bucket", 2) => "date_bin($1::INTERVAL, $2, '2000-01-03T00:00:00Z')",
+        ("count" | "count_star", 0) => "count(*)",
+        ("count_if" | "countif", 1) => "count(*) FILTER (WHERE $1)",
+        ("sum", 1) => "sum(widened_if_whole($1))",
+        ("string_agg", 1) => "string_agg($1::VARCHAR, ',')",
+        ("arg_max" | "argmax" | "max_by", 2) => {
+            "first_value($1 ORDER BY $2 DESC) FILTER (WHERE $1 IS NOT NULL AND $2 IS NOT NULL)"
+        }
+        ("arg_min" | "argmin" | "min_by", 2) => {
+            "first_value($1 ORDER BY $2) FILTER (WHERE $1 IS NOT NULL AND $2 IS NOT NULL)"
+        }
+        ("if", 3) => "CASE WHEN $1 THEN $2 ELSE $3 END",
+        ("decode", 1) => "$1::VARCHAR",
+        ("regexp_extract", 2) => {
+            "CASE WHEN $1 IS NOT NULL THEN coalesce(array_element(regexp_match($1, '(' || $2 || ')'), 1), '') END"
+        }
+        ("regexp_extract", 3) => {
+            "CASE WHEN $1 IS NOT NULL THEN coalesce(array_element(regexp_match($1, '(' || $2 || ')'), $3 + 1), '') END"
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(sql.to_owned()))
+}
+
+/// Returns the SQL for how often a unit begins between two times.
+fn boundaries(unit: &str) -> Result<String> {
+    let count = |time: &str| match unit {
+        "year" => Some(format!("date_part('year', {time})::BIGINT")),
+        "month" => Some(format!("(12 * date_part('year', {time}) + date_part('month', {time}))::BIGINT")),
+        "millisecond" => Some(format!("epoch_ms({time})")),
+        _ => {
+            let (_, seconds) = SECONDS.iter().find(|(known, _)| *known == unit)?;
+            Some(format!("floor(date_part('epoch', {time}) / {seconds})::BIGINT"))
+        }
+    };
+    let both = count("$3").zip(count("$2")).map(|(end, start)| format!("({end} - {start})"));
+    both.ok_or_else(|| {
+        wrong("date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'")
+    })
+}
+
+fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
+    let mut expr = expression(sql)?;
+    let _never_breaks = visit_expressions_mut(&mut expr, |part| {
+        if let Expr::Value(value) = part
+            && let Value::Placeholder(mark) = &value.value
+            && let Some((_, argument)) =
+                (1..).zip(arguments).find(|(number, _)| *mark == format!("${number}"))
+        {
+            *part = (*argument).clone();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(expr)
+}
+
+/// Gives the `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` of a call to what it stands for.
+fn with_clauses(mut meant: Expr, call: &Function) -> Result<Expr> {
+    if let Expr::Function(function) = &mut meant {
+        function.over.clone_from(&call.over);
+        function.filter = match (function.filter.take(), &call.filter) {
+            (Some(own), Some(given)) => Some(Box::new(filled("$1 AND $2", &[&own, given])?)),
+            (own, given) => own.or_else(|| given.clone()),
+        };
+        if let (FunctionArguments::List(own), FunctionArguments::List(given)) =
+            (&mut function.args, &call.args)
+        {
+            own.duplicate_treatment = given.duplicate_treatment;
+            own.clauses.extend(given.clauses.iter().cloned());
+        }
+    }
+    Ok(meant)
+}

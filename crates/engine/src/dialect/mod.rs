@@ -1,0 +1,60 @@
+//! SQL as people write it for `DuckDB`.
+//!
+//! Most differences are removed from the syntax tree, before `DataFusion` sees it. Those that depend on the types of values
+//! are removed by `typed`, while it plans. A difference that gives another result without an error comes first.
+
+mod grammar;
+mod json_path;
+mod macros;
+mod names;
+mod parameters;
+mod selects;
+mod shorthands;
+mod typed;
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::error::Result;
+use datafusion::logical_expr::ScalarUDF;
+use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
+use serde_json::value::RawValue;
+
+pub(crate) use crate::dialect::grammar::parse;
+pub(crate) use crate::dialect::macros::macro_names;
+use crate::dialect::names::Names;
+pub(crate) use crate::dialect::names::{Relation, free_name, relations};
+pub(crate) use crate::dialect::typed::planner;
+
+/// Returns the functions that translated queries need besides those of `DataFusion`.
+pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
+    typed::functions().into_iter().chain(json_path::functions()).map(Arc::new).collect()
+}
+
+/// Translates a statement whose tables have these columns. Returns the aliases of its results, as they were typed.
+pub(crate) fn translate(
+    statement: &mut Statement,
+    columns: &[String],
+    parameters: &BTreeMap<String, Box<RawValue>>,
+) -> Result<Vec<String>> {
+    let mut names = Names::of(statement, columns);
+    // Results are named after the query as it was typed, so this step is the first.
+    finished(statement.visit(&mut selects::Selects(&names, 0)))?;
+    let aliases =
+        if let Statement::Query(query) = statement { selects::aliases(&query.body) } else { Vec::new() };
+    finished(statement.visit(&mut names))?;
+    parameters::fill_in(statement, parameters)?;
+    macros::expand(statement).map(|()| aliases)
+}
+
+/// The visitors of a syntax tree break with a boxed error, which keeps their frames small.
+type Visited = ControlFlow<Box<datafusion::error::DataFusionError>>;
+
+fn visited(result: Result<()>) -> Visited {
+    result.map_or_else(|error| ControlFlow::Break(Box::new(error)), ControlFlow::Continue)
+}
+
+fn finished(visited: Visited) -> Result<()> {
+    visited.break_value().map_or(Ok(()), |error| Err(*error))
+}

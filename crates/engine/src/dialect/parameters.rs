@@ -1,0 +1,48 @@
+//! Puts the values of parameters into a statement. They become literals of its tree, so none can change the query.
+
+use std::collections::{BTreeMap, HashSet};
+
+use datafusion::error::Result;
+use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, Value, visit_expressions_mut};
+use query_wire::{Cause, Fault};
+use serde_json::value::RawValue;
+
+use crate::dialect::grammar::expression;
+use crate::dialect::{finished, visited};
+use crate::fault::{unknown, wrong};
+
+pub(super) fn fill_in(statement: &mut Statement, parameters: &BTreeMap<String, Box<RawValue>>) -> Result<()> {
+    let mut used = HashSet::new();
+    finished(visit_expressions_mut(statement, |expr| {
+        let Expr::Value(value) = expr else { return visited(Ok(())) };
+        let Value::Placeholder(mark) = value.value.clone() else { return visited(Ok(())) };
+        let Some((name, json)) = parameters.get_key_value(mark.trim_start_matches(['$', ':', '?'])) else {
+            let fault = Fault::new(Cause::Query, format!("the parameter {mark} has no value"));
+            return visited(Err(unknown(fault, &mark, std::iter::empty())));
+        };
+        used.insert(name);
+        visited(literal(json).map(|literal| *expr = literal))
+    }))?;
+    let unused = parameters.keys().find(|name| !used.contains(name));
+    unused.map_or(Ok(()), |name| Err(wrong(format!("the query has no parameter ${name}"))))
+}
+
+fn literal(json: &RawValue) -> Result<Expr> {
+    let (json, unread) =
+        (json.get(), |error: serde_json::Error| wrong(format!("a parameter cannot be read: {error}")));
+    match json.as_bytes().first() {
+        Some(b'"') => Ok(Expr::value(Value::SingleQuotedString(serde_json::from_str(json).map_err(unread)?))),
+        Some(b'[') => {
+            let items: Vec<&RawValue> = serde_json::from_str(json).map_err(unread)?;
+            Ok(Expr::Array(Array {
+                elem: items.into_iter().map(literal).collect::<Result<_>>()?,
+                named: false,
+            }))
+        }
+        Some(b'{') => {
+            Err(wrong("a parameter is a text, a number, true, false, null or an array, and not an object"))
+        }
+        // SQL writes numbers and the three words as JSON does.
+        _ => expression(json),
+    }
+}

@@ -1,0 +1,63 @@
+//! Spells out, word by word, what `DuckDB` lets people leave out and the parser does not.
+
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+const SET_OPERATORS: [Keyword; 3] = [Keyword::UNION, Keyword::EXCEPT, Keyword::INTERSECT];
+
+pub(super) fn spelled_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let (mut all, mut marks) = (Vec::<TokenWithSpan>::new(), 0);
+    // For each open parenthesis, whether a query may begin in it at the next `FROM`.
+    let mut may_begin = vec![true];
+    let mut rest = tokens.into_iter();
+    while let Some(mut next) = rest.next() {
+        let before = |back: usize| all.iter().nth_back(back).map_or(&Token::EOF, |token| &token.token);
+        let mut added = Vec::new();
+        if (before(2), keyword(before(1)), before(0)) == (&Token::RParen, Keyword::FILTER, &Token::LParen)
+            && keyword(&next.token) != Keyword::WHERE
+        {
+            added.push(Token::make_keyword("WHERE"));
+        }
+        match &mut next.token {
+            // Any word may name a field. The parser would take `votes.null` for null.
+            Token::Word(word) if *before(0) == Token::Period => word.keyword = Keyword::NoKeyword,
+            Token::Placeholder(mark) if mark == "?" => {
+                marks += 1;
+                *mark = format!("${marks}");
+            }
+            Token::LParen => {
+                let first = rest.as_slice().first().map(|first| keyword(&first.token));
+                may_begin.push(matches!(first, Some(Keyword::FROM | Keyword::WITH)));
+            }
+            Token::RParen => _ = may_begin.pop(),
+            Token::Word(word) if let Some(may_begin) = may_begin.last_mut() => {
+                if word.keyword == Keyword::FROM && *may_begin && !has_select(rest.as_slice()) {
+                    added.extend([Token::make_keyword("SELECT"), Token::Mul]);
+                }
+                let has_begun =
+                    [Keyword::FROM, Keyword::SELECT, Keyword::DELETE, Keyword::SHOW].contains(&word.keyword);
+                *may_begin = SET_OPERATORS.contains(&word.keyword) || (*may_begin && !has_begun);
+            }
+            _ => {}
+        }
+        all.extend(added.into_iter().map(|token| TokenWithSpan::new(token, next.span)));
+        all.push(next);
+    }
+    all
+}
+
+fn keyword(token: &Token) -> Keyword {
+    if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+}
+
+/// Returns whether a `SELECT` follows in the same query.
+fn has_select(rest: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    let own = rest.iter().map_while(|next| {
+        depth += i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);
+        let word = if depth == 0 { keyword(&next.token) } else { Keyword::NoKeyword };
+        (depth >= 0 && !SET_OPERATORS.contains(&word)).then_some(word)
+    });
+    own.into_iter().any(|word| word == Keyword::SELECT)
+}

@@ -1,0 +1,148 @@
+//! Turns an error into a sentence, with its place in the query and the nearest name.
+
+use datafusion::common::SchemaError;
+use datafusion::error::DataFusionError;
+use datafusion::sql::sqlparser::dialect::DuckDbDialect;
+use datafusion::sql::sqlparser::parser::ParserError;
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
+use query_wire::{Cause, Fault};
+
+/// A message may quote a whole query, or a whole value.
+const LETTERS_MAX: usize = 600;
+const NAMES_MAX: usize = 20;
+
+/// A name that is not there. Its place is found when the error is reported.
+#[derive(Debug)]
+struct Unknown(Fault, String);
+
+impl std::fmt::Display for Unknown {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for Unknown {}
+
+pub(crate) fn failed(fault: Fault) -> DataFusionError {
+    DataFusionError::External(Box::new(fault))
+}
+
+pub(crate) fn wrong(what: impl Into<String>) -> DataFusionError {
+    failed(Fault::new(Cause::Query, what))
+}
+
+/// Returns the error for a name that is none of the known ones.
+pub(crate) fn unknown<'k>(fault: Fault, name: &str, known: impl Iterator<Item = &'k str>) -> DataFusionError {
+    DataFusionError::External(Box::new(Unknown(
+        Fault { hint: suggestion(name, known), ..fault },
+        name.to_owned(),
+    )))
+}
+
+fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<String> {
+    let (name, known): (_, Vec<&str>) = (name.to_lowercase(), known.collect());
+    let likeness = |other: &&str| strsim::jaro_winkler(&name, &other.to_lowercase());
+    let nearest = known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other)))?;
+    Some(if likeness(&nearest) >= 0.75 {
+        format!("did you mean {nearest}?")
+    } else {
+        let more = if known.len() > NAMES_MAX { " and more" } else { "" };
+        format!("there are {}{more}", known.into_iter().take(NAMES_MAX).collect::<Vec<_>>().join(", "))
+    })
+}
+
+pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Fault {
+    let error = error.iter().next().unwrap_or(error);
+    let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
+    let spanned = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
+    let mut fault = match error.find_root() {
+        DataFusionError::External(own) if let Some(Unknown(fault, name)) = own.downcast_ref() => {
+            Fault { place: place_of(name, sql), ..fault.clone() }
+        }
+        DataFusionError::External(own) if let Some(fault) = own.downcast_ref::<Fault>() => fault.clone(),
+        DataFusionError::SQL(error, _) => of_syntax(error, sql),
+        DataFusionError::SchemaError(error, _)
+            if let SchemaError::FieldNotFound { field, valid_fields } = &**error =>
+        {
+            // In `custmer.city`, the first name is the wrong one unless it is a table's.
+            let is_table = valid_fields.iter().any(|known| known.relation == field.relation);
+            let name =
+                field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
+            let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
+            let place = spanned.or_else(|| place_of(name, sql));
+            Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
+        }
+        DataFusionError::ResourcesExhausted(_) => Fault::new(Cause::Memory, ""),
+        DataFusionError::ParquetError(error) => {
+            Fault::new(Cause::Table, format!("a file of the table cannot be read: {error}"))
+        }
+        DataFusionError::ExecutionJoin(error) => of_panic(&error.to_string()),
+        DataFusionError::Plan(what)
+            if let Some((name, _)) =
+                what.strip_prefix("Invalid function '").and_then(|rest| rest.split_once('\'')) =>
+        {
+            let hint = suggestion(name, functions.iter().copied()).filter(|hint| hint.ends_with('?'));
+            Fault {
+                hint,
+                place: place_of(name, sql),
+                ..Fault::new(Cause::Query, format!("there is no function {name}"))
+            }
+        }
+        other => {
+            // The lines after the first list signatures, or ask for a report to the engine's authors.
+            let what = other.message();
+            Fault {
+                place: spanned,
+                ..Fault::new(Cause::Query, what.lines().next().unwrap_or_default().trim_end_matches('.'))
+            }
+        }
+    };
+    fault.what = fault.what.chars().take(LETTERS_MAX).collect();
+    fault
+}
+
+/// Arrow panics when it gets no memory.
+pub(crate) fn of_panic(message: &str) -> Fault {
+    let cause = if message.to_lowercase().contains("alloc") { Cause::Memory } else { Cause::Engine };
+    Fault::new(
+        cause,
+        format!(
+            "the engine has failed at this query: {}",
+            message.chars().take(LETTERS_MAX).collect::<String>()
+        ),
+    )
+}
+
+fn of_syntax(error: &ParserError, sql: &str) -> Fault {
+    let (ParserError::TokenizerError(text) | ParserError::ParserError(text)) = error else {
+        return Fault::new(Cause::Query, "the query is nested too deeply");
+    };
+    let (what, place) = text.rsplit_once(" at Line: ").unwrap_or((text, ""));
+    let place = place
+        .split_once(", Column: ")
+        .and_then(|(line, column)| Some((line.parse().ok()?, column.parse().ok()?)));
+    let end = || {
+        tokens(sql)
+            .iter()
+            .rfind(|token| !matches!(token.token, Token::Whitespace(_)))
+            .map(|token| token.span.end)
+    };
+    let place = place.or_else(|| end().filter(|_| what.ends_with("EOF")).map(|end| (end.line, end.column)));
+    let what = what.replace("Expected: ", "the query should have ").replace(", found: ", " here, and has ");
+    Fault { place, ..Fault::new(Cause::Query, what.replace("and has EOF", "and ends")) }
+}
+
+fn tokens(sql: &str) -> Vec<TokenWithSpan> {
+    Tokenizer::new(&DuckDbDialect, sql).tokenize_with_location().unwrap_or_default()
+}
+
+/// Returns where a name first stands.
+fn place_of(name: &str, sql: &str) -> Option<(u64, u64)> {
+    let is_it = |token: &Token| match token {
+        Token::Word(word) => word.value.eq_ignore_ascii_case(name),
+        Token::SingleQuotedString(text) | Token::Placeholder(text) => text == name,
+        _ => false,
+    };
+    let Span { start, .. } = tokens(sql).into_iter().find(|token| is_it(&token.token))?.span;
+    Some((start.line, start.column))
+}

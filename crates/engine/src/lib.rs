@@ -1,0 +1,69 @@
+//! The engine answers SQL with `DataFusion`. A query can take any amount of memory, time or stack, so the engine is a process of
+//! its own, which the kernel limits and the daemon may kill.
+//!
+//! | module | job |
+//! |---|---|
+//! | `confine` | gives up files, sockets and memory |
+//! | `link` | the pipes to the daemon, from which all tables and bytes come |
+//! | `table/` | those tables as `DataFusion` reads them |
+//! | `dialect/` | turns SQL as people write it for `DuckDB` into SQL that `DataFusion` knows |
+//! | `plan`, `fault` | from a statement to a plan, and from an error to a sentence with a place |
+//! | `answer/` | rows in each format |
+
+mod answer;
+mod confine;
+mod dialect;
+mod fault;
+mod link;
+mod plan;
+mod session;
+mod table;
+
+use std::io;
+use std::panic::AssertUnwindSafe;
+
+use futures_util::{FutureExt, TryStreamExt};
+use query_wire::Query;
+
+use crate::answer::Writer;
+use crate::link::{Link, Pipes};
+use crate::session::Session;
+
+/// Each thread's stack counts as memory of the process, and each one reads a file of its own.
+const BYTES_FOR_A_THREAD: u64 = 128 << 20;
+const STACK_BYTES: usize = 4 << 20;
+
+/// Answers the queries on stdin, one at a time, until it is closed. The process must have no other thread yet.
+///
+/// # Errors
+/// The limits cannot be set, or the daemon is gone.
+pub fn run(memory: u64) -> io::Result<()> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = usize::try_from(memory / BYTES_FOR_A_THREAD).unwrap_or(cores).clamp(1, cores);
+    confine::this_process(memory)?;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
+    let ((pipes, queries), session) =
+        (Pipes::open()?, Session::new(memory, threads).map_err(io::Error::other)?);
+    for query in queries {
+        let link = pipes.link();
+        let answered = runtime.block_on(AssertUnwindSafe(answer(&session, &query, &link)).catch_unwind());
+        let fault = match answered {
+            Ok(answered) => answered.err().map(|error| {
+                link.refusal().unwrap_or_else(|| fault::of(&error, &query.sql, &session.function_names()))
+            }),
+            Err(panic) => Some(fault::of_panic(panic.downcast_ref::<String>().map_or("", String::as_str))),
+        };
+        link.end(fault)?;
+    }
+    Ok(())
+}
+
+async fn answer(session: &Session, query: &Query, link: &Link) -> datafusion::error::Result<()> {
+    let mut rows = plan::rows_of(session, query, link).await?;
+    let mut writer = Writer::new(query.format, &rows.schema())?;
+    while let Some(batch) = rows.try_next().await? {
+        writer.write(&batch, |bytes| link.send(bytes))?;
+    }
+    Ok(link.send(&writer.finish()?)?)
+}

@@ -1,0 +1,141 @@
+//! From the text of a query to its rows.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::catalog::TableProvider;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Column, TableReference};
+use datafusion::error::Result;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::memory::MemoryStream;
+use datafusion::prelude::{SQLOptions, SessionContext};
+use datafusion::sql::parser::Statement as Parsed;
+use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use query_wire::{Ask, Cause, Fault, Query, Table};
+
+use crate::dialect::{self, Relation};
+use crate::fault::{failed, unknown, wrong};
+use crate::link::Link;
+use crate::session::Session;
+use crate::table::{DaemonTable, sql_name};
+
+pub(crate) async fn rows_of(
+    session: &Session,
+    query: &Query,
+    link: &Link,
+) -> Result<SendableRecordBatchStream> {
+    let context = session.context(link)?;
+    let statement = match dialect::parse(&query.sql)? {
+        Statement::ExplainTable { table_name, .. } => {
+            dialect::parse(&format!("DESCRIBE SELECT * FROM {table_name}"))?
+        }
+        statement => statement,
+    };
+    let plan = match statement {
+        Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
+            return texts([("name", link.ask_for(Ask::Names).await.map_err(failed)?)]);
+        }
+        Statement::Explain {
+            describe_alias: DescribeAlias::Desc | DescribeAlias::Describe,
+            statement,
+            ..
+        } => {
+            return description(plan_of(&context, *statement, query, link).await?.schema().as_arrow());
+        }
+        statement => plan_of(&context, statement, query, link).await?,
+    };
+    let mut state = context.state();
+    if keeps_order(&plan)? {
+        state.config_mut().options_mut().execution.target_partitions = 1;
+    }
+    execute_stream(state.create_physical_plan(&plan).await?, state.task_ctx())
+}
+
+async fn plan_of(
+    context: &SessionContext,
+    mut statement: Statement,
+    query: &Query,
+    link: &Link,
+) -> Result<LogicalPlan> {
+    let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
+    let only_reads = || {
+        wrong("Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here")
+    };
+    if !matches!(inner, Statement::Query(_)) {
+        return Err(only_reads());
+    }
+    let (mut columns, mut known) = (Vec::new(), HashSet::new());
+    for relation in dialect::relations(&mut statement)? {
+        if known.insert(relation.spelled.clone())
+            && let Some(table) = table_of(&relation, link).await?
+        {
+            columns.extend(table.schema().fields().iter().map(|field| field.name().clone()));
+            context.register_table(TableReference::bare(relation.spelled), Arc::new(table))?;
+        }
+    }
+    let aliases = dialect::translate(&mut statement, &columns, &query.parameters)?;
+    let plan = context.state().statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
+    let reading = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    reading.verify_plan(&plan).map_err(|_| only_reads())?;
+    with_spelling(plan, &aliases)
+}
+
+/// Gives the results the spelling that their aliases had in the query, and the fields of an unnested struct their own names.
+/// A join may have two columns of one name, and an object of JSON would keep only one, so the later one gets a number.
+fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
+    let (columns, mut taken) = (plan.schema().columns(), HashSet::new());
+    let name_of = |Column { relation, name, .. }: &Column| {
+        let alias =
+            aliases.iter().find(|alias| alias.to_lowercase() == name.to_lowercase()).map(String::as_str);
+        let field = name.rsplit('.').next().filter(|_| !name.ends_with(')'));
+        dialect::free_name(alias.or(field).filter(|_| relation.is_none()).unwrap_or(name), &mut taken)
+    };
+    let names: Vec<String> = columns.iter().map(name_of).collect();
+    if columns.iter().map(|column| &column.name).eq(&names) {
+        return Ok(plan);
+    }
+    LogicalPlanBuilder::from(plan)
+        .project(columns.into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)))?
+        .build()
+}
+
+/// Returns nothing for a name that only the query itself defines.
+async fn table_of(relation: &Relation, link: &Link) -> Result<Option<DaemonTable>> {
+    match link.ask_for::<Table>(Ask::Table(relation.namespace.clone(), relation.name.clone())).await {
+        Ok(table) => DaemonTable::new(link, &table).map(Some),
+        Err(Fault { cause: Cause::NoTable, .. }) if relation.is_defined => Ok(None),
+        Err(fault @ Fault { cause: Cause::NoTable, .. }) => {
+            let names: Vec<String> = link.ask_for(Ask::Names).await.map_err(failed)?;
+            Err(unknown(fault, &relation.name, names.iter().map(String::as_str)))
+        }
+        Err(fault) => Err(failed(fault)),
+    }
+}
+
+/// A query that only picks rows gives them in the order of their records. Several threads would mix them.
+fn keeps_order(plan: &LogicalPlan) -> Result<bool> {
+    let walked = plan.apply_with_subqueries(|step| {
+        let mixes =
+            matches!(step, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_));
+        Ok(if mixes { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(walked != TreeNodeRecursion::Stop)
+}
+
+fn description(schema: &Schema) -> Result<SendableRecordBatchStream> {
+    let (names, types) =
+        schema.fields().iter().map(|field| (field.name().clone(), sql_name(field.data_type()))).unzip();
+    texts([("column_name", names), ("column_type", types)])
+}
+
+fn texts<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<SendableRecordBatchStream> {
+    let batch = RecordBatch::try_from_iter(
+        columns.map(|(name, texts)| (name, Arc::new(StringArray::from(texts)) as ArrayRef)),
+    )?;
+    Ok(Box::pin(MemoryStream::try_new(vec![batch.clone()], batch.schema(), None)?))
+}

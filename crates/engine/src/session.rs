@@ -1,0 +1,74 @@
+//! `Session`: the settings, functions and caches that all queries share. It knows no table and no store.
+
+use std::sync::Arc;
+
+use datafusion::catalog::MemoryCatalogProviderList;
+use datafusion::error::Result;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use datafusion::prelude::{SessionConfig, SessionContext};
+
+use crate::dialect;
+use crate::link::Link;
+use crate::table::{STORE, Store};
+
+const SETTINGS: [(&str, &str); 10] = [
+    // `dialect` spells each name as its table does.
+    ("sql_parser.enable_ident_normalization", "false"),
+    ("sql_parser.collect_spans", "true"),
+    ("sql_parser.default_null_ordering", "nulls_last"),
+    ("optimizer.expand_views_at_output", "true"),
+    ("execution.time_zone", "UTC"),
+    ("execution.parquet.pushdown_filters", "true"),
+    ("execution.parquet.reorder_filters", "true"),
+    ("execution.parquet.metadata_size_hint", "65536"),
+    // The defaults of these two are made for far more memory.
+    ("execution.sort_spill_reservation_bytes", "1048576"),
+    ("execution.sort_pushdown_buffer_capacity", "16777216"),
+];
+
+pub(crate) struct Session(SessionState);
+
+impl Session {
+    pub(crate) fn new(memory: u64, threads: usize) -> Result<Session> {
+        let memory = usize::try_from(memory).unwrap_or(usize::MAX);
+        let mut config = SessionConfig::new().with_target_partitions(threads);
+        for (name, value) in SETTINGS {
+            config.options_mut().set(&format!("datafusion.{name}"), value)?;
+        }
+        // The pool counts only sorts, joins and groups. It refuses those with a message before the kernel ends the process.
+        let runtime = RuntimeEnvBuilder::new()
+            .with_memory_limit(memory, 0.75)
+            .with_metadata_cache_limit(memory / 16)
+            .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
+            .build_arc()?;
+        runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
+        let planners = [vec![dialect::planner()], SessionStateDefaults::default_expr_planners()].concat();
+        let mut builder =
+            SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
+        builder.scalar_functions().get_or_insert_default().extend(dialect::functions());
+        Ok(Session(builder.with_expr_planners(planners).build()))
+    }
+
+    pub(crate) fn function_names(&self) -> Vec<&str> {
+        let own = self
+            .0
+            .scalar_functions()
+            .keys()
+            .chain(self.0.aggregate_functions().keys())
+            .chain(self.0.window_functions().keys());
+        own.map(String::as_str).chain(dialect::macro_names().map(|name| -> &str { name })).collect()
+    }
+
+    /// Returns a context without tables, so that no query sees those of the client before.
+    pub(crate) fn context(&self, link: &Link) -> Result<SessionContext> {
+        let config = self.0.config().clone().with_create_default_catalog_and_schema(true);
+        let builder = SessionStateBuilder::new_from_existing(self.0.clone()).with_config(config);
+        let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
+        let url = ObjectStoreUrl::parse(STORE)?;
+        state.runtime_env().register_object_store(url.as_ref(), Arc::new(Store(link.clone())));
+        Ok(SessionContext::new_with_state(state))
+    }
+}

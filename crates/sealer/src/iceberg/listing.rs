@@ -1,0 +1,49 @@
+//! The columns and files of a table as plain values, for an engine that needs no manifests.
+
+use chunk_store::{ColumnRange, Manifest};
+use serde_json::Value;
+
+use crate::iceberg::dataset::Dataset;
+use crate::iceberg::footers::Footers;
+use crate::iceberg::schema::Schema;
+
+/// A Parquet file of a table.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TableFile {
+    /// Its name, relative to the table's location.
+    pub name: String,
+    /// The id of its chunk. No other file has both this and its name.
+    pub chunk: String,
+    /// Its size.
+    pub bytes: u64,
+    /// The number of its rows, which is never zero.
+    pub rows: u64,
+    /// The ranges that were asked for and are known.
+    pub ranges: Vec<ColumnRange>,
+}
+
+impl Dataset {
+    /// Returns the columns of a table as Iceberg describes them. `None` if there is no such table.
+    pub fn schema_of(&self, table: &str) -> Option<Value> {
+        let columns = self.columns(&format!("{table}.parquet"))?;
+        Some(self.shape().map_or_else(|| Schema::of(&columns), Schema::of_shape).json)
+    }
+
+    /// Returns the files of a table in the order of their rows, with the ranges of the columns of some field ids.
+    pub fn files_of(&self, table: &str, columns: &[u32], footers: &Footers) -> Vec<TableFile> {
+        let file = format!("{table}.parquet");
+        let listed = |chunk: &Manifest| {
+            let entry = chunk.files.get(&file).filter(|entry| entry.rows > 0)?;
+            let known = self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or_default();
+            Some(TableFile {
+                name: chunk.object_name(&file),
+                chunk: chunk.chunk.clone(),
+                bytes: entry.bytes,
+                rows: entry.rows,
+                ranges: known.iter().filter(|range| columns.contains(&range.column)).cloned().collect(),
+            })
+        };
+        self.manifests().filter_map(listed).collect()
+    }
+}

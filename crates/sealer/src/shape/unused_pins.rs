@@ -1,0 +1,57 @@
+//! Engines see a column for each pin, also before its first value, so that a query can name it.
+//!
+//! Such a column is in no file and in no stored shape. The first value makes the real one, with the same name and another id.
+
+use std::borrow::Cow;
+
+use crate::shape::kind::Kind;
+use crate::shape::names::{is_data, new_name};
+use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
+
+/// No real column has a field id from this one on, and no real shape such a version.
+const UNREAL: u32 = 1 << 24;
+
+impl Shape {
+    /// Returns the shape that engines see.
+    pub(crate) fn with_unused_pins(&self) -> Cow<'_, Shape> {
+        if self.pins.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let (mut shown, mut last_id) = (self.clone(), UNREAL);
+        let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
+        for pin in &self.pins {
+            add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
+        }
+        if last_id > UNREAL {
+            // ClickHouse remembers columns by their version, so other columns need another one.
+            let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());
+            let number = digest.as_bytes().first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
+            (shown.last_id, shown.changes) = (last_id, UNREAL + (number >> 2));
+        }
+        Cow::Owned(shown)
+    }
+}
+
+/// Adds the columns of the rest of a pin's path, unless its values would not get them.
+fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last_id: &mut u32) {
+    let Some((step, rest)) = path.split_first() else { return };
+    if parent.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
+        return;
+    }
+    if let Some(known) = parent.fields.iter_mut().find(|field| field.key == *step) {
+        return add(known, (pin, rest), is_crowded, last_id);
+    }
+    let is_at_top = path.len() == pin.path.len();
+    let is_full = is_crowded || (!is_at_top && parent.fields.len() >= FIELDS_MAX);
+    if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| is_data(step))) {
+        return;
+    }
+    let kind = rest.first().map_or(pin.kind, |next| if next == ITEMS { Kind::List } else { Kind::Struct });
+    let others = parent.fields.iter().map(|field| field.name.as_str());
+    let name = if step == ITEMS { "element".to_owned() } else { new_name(step, others, is_at_top, true) };
+    *last_id += 2;
+    let mut column = Node::new(*last_id, (step, name), kind, 0);
+    add(&mut column, (pin, rest), is_crowded, last_id);
+    parent.fields.push(column);
+}

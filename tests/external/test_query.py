@@ -1,0 +1,252 @@
+"""`POST /v1/query` and `loghold query`: formats, parameters, messages, rights, and the limits of the engine's process."""
+
+import csv
+import http.client
+import io
+import json
+import os
+import pathlib
+import signal
+import statistics
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from hold import until
+from stream_daemon import ADDRESS, Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "packaging/python"))
+import loghold
+
+ARROW = "application/vnd.apache.arrow.stream"
+ODD = 'a "b",\n=c; é🚚'
+ENDLESS = "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9"
+GREEDY = {
+    "a sort": "SELECT repeat('x', 1000) || n AS text FROM range(100000000) t(n) ORDER BY text",
+    "one value": "SELECT length(repeat(n || 'x', 500000000)) FROM range(1) t(n)",
+}
+# A megabyte comes before the row that fails.
+BREAKING = "SELECT n, repeat('x', 100) AS pad, 1 // (n - 8500) AS q FROM range(9000) t(n)"
+
+
+def send(sql: str | dict[str, Any], **headers: str) -> http.client.HTTPConnection:
+    connection = http.client.HTTPConnection(ADDRESS, timeout=120)
+    connection.request("POST", "/v1/query", (sql if isinstance(sql, str) else json.dumps(sql)).encode(), headers)
+    return connection
+
+
+def ask(sql: str | dict[str, Any], status: int = 200, **headers: str) -> bytes:
+    answer = send(sql, **headers).getresponse()
+    body = answer.read()
+    assert answer.status == status, (sql, body)
+    return body
+
+
+def rows(sql: str | dict[str, Any], **headers: str) -> list[dict[str, Any]]:
+    return [json.loads(line) for line in ask(sql, **headers).splitlines()]
+
+
+def refusal(sql: str | dict[str, Any], status: int = 400, **headers: str) -> Any:
+    return json.loads(ask(sql, status, **headers))
+
+
+def engines(daemon: Daemon) -> list[int]:
+    """Returns the living children of the daemon."""
+    assert daemon.process
+    found = []
+    for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        try:
+            state, parent = stat.read_text().rpartition(")")[2].split()[:2]
+        except OSError:
+            continue
+        found += [int(stat.parent.name)] if int(parent) == daemon.process.pid and state != "Z" else []
+    return found
+
+
+def test_each_format_has_the_same_rows(daemon: Daemon) -> None:
+    records = [{"id": 2**63 - 1, "text": ODD, "user": {"tags": ["a", None]}, "at": "2026-03-01T09:30:00Z"}, {"id": 2, "text": ""}, {"id": 3}]
+    daemon.post("t", json.dumps(records).encode())
+    sql, whole = 'SELECT id, text, "user", "at" FROM t', [dict.fromkeys(records[0]) | record for record in records]
+    assert rows(sql) == json.loads(ask(sql, Accept="application/json")) == whole
+    assert json.loads(daemon.run("query", "-o", "json", stdin=sql.encode()).stdout) == whole
+    assert list(map(json.loads, daemon.run("query", "-o", "jsonl", sql).stdout.splitlines())) == whole
+    text = daemon.run("query", "-o", "csv", sql).stdout
+    assert text == ask(sql, Accept="text/html, application/json;q=0.5, text/csv").decode() and text.endswith('\n2,"",,\n3,,,\n')
+    assert list(csv.reader(io.StringIO(text)))[:2] == [list(records[0]), [str(2**63 - 1), ODD, '{"tags":["a",null]}', "2026-03-01T09:30:00Z"]]
+    arrow = pyarrow.ipc.open_stream(ask(sql, Accept=ARROW)).read_all()
+    assert arrow.drop_columns("at").to_pylist() == [{name: row[name] for name in ("id", "text", "user")} for row in whole]
+    parquet = daemon.run("query", "-o", "parquet", sql).stdout.encode(errors="surrogateescape")
+    assert pyarrow.parquet.read_table(io.BytesIO(parquet)).to_pylist() == arrow.to_pylist()
+    assert daemon.run("query", "-o", "raw", "SELECT id, text FROM t WHERE id < 9").stdout == "2\t\n3\t\n"
+    assert daemon.run("query", "SELECT id, text FROM t WHERE id = 3").stdout.split() == ["id", "text", "3", "NULL"]
+
+    none = "SELECT id FROM t WHERE id < 0"
+    assert (ask(none), ask(none, Accept="text/csv"), json.loads(ask(none, Accept="application/json"))) == (b"", b"id\n", [])
+    assert rows("SELECT a.id, b.id, 1/0 AS far FROM t a, t b WHERE a.id = 2 AND b.id = 3") == [{"id": 2, "id_1": 3, "far": "Infinity"}]
+    assert rows("SELECT max(ID) AS Id FROM t WHERE id < 9 ORDER BY iD") == [{"Id": 3}]
+    assert refusal(sql, 406, Accept="text/html")["code"] == "not_acceptable"
+    daemon.run("streams", "-o", "csv", code=2)
+    daemon.post("lines", b"caf\xc3\xa9 \xff", Content_Type="application/octet-stream")
+    assert rows("SELECT _raw FROM lines") == [{"_raw": "café \\xFF"}]
+
+
+def test_parameters_are_values_and_never_sql(daemon: Daemon) -> None:
+    sly = "x' OR '1'='1"
+    daemon.post("t", json.dumps([{"n": 2**63 - 1, "text": sly, "at": "2026-03-01T09:30:00Z"}, {"n": 2, "text": "x"}]).encode())
+    client = loghold.Client()
+    assert client.query("SELECT n FROM t WHERE text = ? AND n > ?", sly, -1) == [{"n": 2**63 - 1}]
+    assert client.query("SELECT text FROM t WHERE n = $n AND \"at\" < $before", n=2**63 - 1, before="2026-03-02") == [{"text": sly}]
+    assert rows({"sql": "SELECT n FROM t WHERE n = ANY($1) LIMIT $2", "parameters": [[2, 5], 1]}) == [{"n": 2}]
+    assert "$2 has no value" in refusal({"sql": "SELECT $1, $2", "parameters": [1]})["detail"]
+    assert "no parameter $2" in refusal({"sql": "SELECT $1", "parameters": [1, 2]})["detail"]
+    assert "unknown field `paramters`" in refusal({"sql": "SELECT 1", "paramters": []})["detail"]
+
+
+def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
+    daemon.post("orders", b'{"total":1,"customer":{"city":"Oslo"},"items":[{"qty":1}]}')
+    for sql, status, place, hint in [
+        ("SELECT 1,\n  totl FROM orders", 400, [2, 3], "did you mean total?"),
+        ("SELECT customer.cty FROM orders", 400, [1, 17], "did you mean city?"),
+        ("SELECT custmer.city FROM orders", 400, [1, 8], "did you mean customer?"),
+        ("SELECT items[1].qti FROM orders", 400, [1, 17], "did you mean qty?"),
+        ("SELECT * FROM ordrs", 404, [1, 15], "did you mean orders?"),
+        ("SELECT coutn(*) FROM orders", 400, [1, 8], "did you mean count?"),
+        ("SELECT * FROM orders WHERE", 400, [1, 27], None),
+        ("SELECT 'open", 400, [1, 8], None),
+    ]:
+        problem = refusal(sql, status)
+        assert (problem.get("place"), problem.get("hint")) == (place, hint), (sql, problem)
+    said = daemon.run("query", "SELECT totl FROM orders", code=2).stderr
+    assert said == "error: there is no column totl (line 1, column 8)\nhint: did you mean total?\n"
+    assert "overflow" in refusal("SELECT 9223372036854775807 + total FROM orders")["detail"].lower()
+    assert "items is a list" in refusal("SELECT items.qty FROM orders")["detail"]
+
+
+def test_sql_reads_no_file_changes_nothing_and_sees_only_the_tables_of_its_token(idle: Daemon) -> None:
+    everything, analyst, shop = ("a" * 16, "b" * 16, "c" * 16)
+    secret, made = idle.file("secret.csv", b"word\nhidden\n"), idle.place / "made.csv"
+    idle.serve("--http-token", idle.file("tokens", f"{everything}\n{analyst} read=orders*\n{shop} append\n".encode()))
+    for stream in ("orders-eu", "people"):
+        idle.post(stream, b'{"n":1}', Authorization=f"Bearer {everything}")
+    admin, limited = ({"Authorization": f"Bearer {token}"} for token in (everything, analyst))
+    assert rows("SHOW TABLES", **admin) == [{"name": "orders_eu"}, {"name": "people"}]
+    assert rows("SELECT n FROM people", **admin) == rows('SELECT n FROM "orders-eu"', **limited) == [{"n": 1}]
+    assert rows("SHOW TABLES", **limited) == [{"name": "orders_eu"}]
+    for sql in ("FROM people", "FROM PEOPLE", 'FROM "default".people', "DESCRIBE people", "EXPLAIN FROM people", "SELECT (SELECT n FROM people)"):
+        assert "people" not in refusal(sql, 404, **limited).get("hint", "")
+    refusal("WITH people AS (FROM people) FROM people", **limited)
+    refusal("SELECT 1", 403, Authorization=f"Bearer {shop}")
+    refusal("SELECT 1", 401)
+    refusal("SELECT 1", 403, Origin="http://example.com", **admin)
+
+    refusal(f"FROM '{secret}'", 404, **admin)
+    for sql in (
+        f"FROM read_csv('{secret}')",
+        f"CREATE EXTERNAL TABLE s STORED AS CSV LOCATION '{secret}'",
+        f"COPY (SELECT 1) TO '{made}'",
+        "SELECT 1 AS n INTO other",
+        "EXPLAIN ANALYZE INSERT INTO people VALUES (1)",
+        "DELETE FROM people",
+        "SET datafusion.execution.batch_size = 1",
+        "SELECT 1; DROP TABLE people",
+    ):
+        assert b"hidden" not in ask(sql, 400, **admin)
+    [engine] = engines(idle)
+    own = pathlib.Path(f"/proc/{engine}")
+    opened = {os.readlink(handle).partition(":")[0] for handle in (own / "fd").iterdir()}
+    assert opened <= {"pipe", "anon_inode", "socket"} and not (own / "environ").read_bytes() and not made.exists()
+    assert (own / "oom_score_adj").read_text() == "1000\n" and os.getpriority(os.PRIO_PROCESS, engine) == 19
+
+
+@pytest.mark.parametrize("greedy", GREEDY)
+def test_a_query_beyond_its_memory_fails_alone(idle: Daemon, greedy: str) -> None:
+    idle.serve("--query-memory", "192MiB")
+    problem = refusal(GREEDY[greedy], 422)
+    assert problem["detail"] == "the query needs more than 192 MiB of memory" and "--query-memory" in problem["hint"]
+    assert rows("SELECT 1 AS n") == [{"n": 1}]
+
+
+def test_an_engine_ends_at_the_deadline_when_its_client_leaves_and_with_its_daemon(idle: Daemon) -> None:
+    idle.serve("--query-time", "1s")
+    assert "--query-time" in refusal(ENDLESS, 504)["hint"]
+    assert send("SELECT 1 WHERE " + " OR ".join(f"random() = {n}" for n in range(30_000))).getresponse().status in (400, 504)
+    until(lambda: not engines(idle), "the engines are gone")
+    idle.kill()
+
+    idle.serve("--query-time", "10m")
+    leaving = send(ENDLESS)
+    until(lambda: engines(idle), "an engine runs")
+    leaving.close()
+    until(lambda: not engines(idle), "the engine is gone")
+
+    waiting = send(ENDLESS)
+    until(lambda: engines(idle), "an engine runs")
+    os.kill(engines(idle)[0], signal.SIGKILL)
+    assert "killed" in json.load(waiting.getresponse())["detail"] and rows("SELECT 1 AS n") == [{"n": 1}]
+
+    waiting, [engine] = send(ENDLESS), engines(idle)
+    idle.kill()
+    until(lambda: not os.path.exists(f"/proc/{engine}/fd/0"), "the engine is gone")
+
+
+def test_an_answer_that_breaks_off_never_looks_complete(daemon: Daemon) -> None:
+    readers = {
+        "*/*": lambda body: list(map(json.loads, body.splitlines())),
+        "application/json": json.loads,
+        "text/csv": lambda body: list(csv.reader(io.StringIO(body.decode()), strict=True)),
+        ARROW: lambda body: pyarrow.ipc.open_stream(body).read_all(),
+    }
+    for kind, read in readers.items():
+        with pytest.raises(http.client.IncompleteRead) as broken:
+            ask(BREAKING, Accept=kind)
+        # A proxy may end its own answer in an orderly way.
+        with pytest.raises((ValueError, csv.Error, OSError)):
+            read(broken.value.partial)
+    for form in ("table", "raw", "csv", "jsonl"):
+        assert "incomplete: " in (said := daemon.run("query", "-o", form, BREAKING, code=4).stderr) and "zero" in said
+    with pytest.raises(loghold.Problem, match="incomplete: .*zero"):
+        loghold.Client().query(BREAKING)
+
+
+def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:
+    daemon.post("my-people", json.dumps([{"eMail": f"{n % 3}@example.com"} for n in range(9)]).encode())
+    assert "did you mean eMail?" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "emial = 'a'", code=2).stderr
+    daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = 'nobody'", code=3)
+    daemon.run("stream", "erase", "my-people", "--where", "email = '1@example.com'", code=2)
+    assert rows("SELECT count(*) AS n FROM my_people") == [{"n": 9}]
+    assert "3 records" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = '1@example.com' -- asked").stdout
+    assert [row["_record"] for row in rows("SELECT _record FROM my_people")] == [1, 3, 4, 6, 7, 9]
+
+
+@pytest.mark.prove(part="timers")
+def test_appends_keep_their_pace_beside_queries_that_exhaust_memory_and_time(idle: Daemon) -> None:
+    idle.serve("--query-time", "2s", "--query-memory", "512MiB")
+
+    def p99() -> float:
+        connection, times = http.client.HTTPConnection(ADDRESS), []
+        for _ in range(2000):
+            began = time.monotonic()
+            connection.request("POST", "/v1/streams/t/records", b'{"n":1}')
+            assert connection.getresponse().read()
+            times.append(time.monotonic() - began)
+        return statistics.quantiles(times, n=100)[-1]
+
+    def exhaust(sql: str) -> None:
+        while not ends:
+            assert send(sql).getresponse().status in (422, 504)
+
+    ratios = []
+    for _ in range(5):
+        usual, ends = p99(), False
+        with ThreadPoolExecutor() as threads:
+            running = [threads.submit(exhaust, sql) for sql in (ENDLESS, GREEDY["a sort"])]
+            beside, ends = p99(), True
+        assert [one.result() for one in running] == [None, None]
+        ratios.append(beside / usual)
+        print(f"p99: {1000 * usual:.2f} ms alone, and {1000 * beside:.2f} ms beside the queries")
+    assert statistics.median(ratios) <= 2
