@@ -124,6 +124,9 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
     said = daemon.run("query", "SELECT totl FROM orders", code=2).stderr
     assert said == "error: there is no column totl (line 1, column 8)\nhint: did you mean total?\n"
     assert "overflow" in refusal("SELECT 9223372036854775807 + total FROM orders")["detail"].lower()
+    assert "single quotes" in refusal('FROM orders WHERE customer.city = "Bergen"')["hint"]
+    for wrong_in_silence in ("SELECT 1 EXCEPT ALL SELECT 1", "FROM orders TABLESAMPLE 1 PERCENT", "FROM orders a NATURAL LEFT JOIN orders b"):
+        refusal(wrong_in_silence)
     assert "items is a list" in refusal("SELECT items.qty FROM orders")["detail"]
 
 
@@ -189,6 +192,14 @@ def test_an_engine_ends_at_the_deadline_when_its_client_leaves_and_with_its_daem
     os.kill(engines(idle)[0], signal.SIGKILL)
     assert "killed" in json.load(waiting.getresponse())["detail"] and rows("SELECT 1 AS n") == [{"n": 1}]
 
+    waiting = send(ENDLESS)
+    assert idle.process and rows("SELECT 1 AS n")
+    idle.process.terminate()
+    assert waiting.getresponse().status == 503 and idle.process.wait() == 0
+    idle.kill()
+
+    idle.serve()
+    rows("SELECT 1")
     waiting, [engine] = send(ENDLESS), engines(idle)
     idle.kill()
     until(lambda: not os.path.exists(f"/proc/{engine}/fd/0"), "the engine is gone")
@@ -217,6 +228,7 @@ def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:
     daemon.post("my-people", json.dumps([{"eMail": f"{n % 3}@example.com"} for n in range(9)]).encode())
     assert "did you mean eMail?" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "emial = 'a'", code=2).stderr
     daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = 'nobody'", code=3)
+    daemon.run("stream", "erase", "my-people", "--yes", "--where", "_record = 1) OR (1 = 1", code=2)
     daemon.run("stream", "erase", "my-people", "--where", "email = '1@example.com'", code=2)
     assert rows("SELECT count(*) AS n FROM my_people") == [{"n": 9}]
     assert "3 records" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = '1@example.com' -- asked").stdout

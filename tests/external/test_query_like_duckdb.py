@@ -53,6 +53,19 @@ SELECT country, sum(total) FROM (SELECT customer.city AS name, total FROM orders
 WITH Big AS (FROM orders WHERE total > {total}) SELECT id FROM big WHERE customer.city IN (SELECT name FROM cities WHERE country = 'NO')
 SELECT id, sum(id) OVER (ORDER BY id), lag(total) OVER (ORDER BY id) FROM orders QUALIFY row_number() OVER (PARTITION BY paid ORDER BY id) < 4
 SELECT DISTINCT coupon, regexp_extract(coupon, '([A-Z])(\\d)', 2), regexp_matches(coupon, 'B\\d') FROM orders WHERE coupon ILIKE '%1%'
+SELECT id FROM orders WHERE createdAt - TIMESTAMPTZ '2025-11-20 00:00:00' > INTERVAL 30 DAY AND createdAt < '9999-12-31'
+SELECT id FROM orders WHERE _appended_at - createdAt BETWEEN INTERVAL 48 HOUR AND INTERVAL 99 YEAR AND createdAt > '{day} 09:30:00'
+SELECT createdAt::DATE - INTERVAL 5 HOUR, extract(hour FROM createdAt - TIMESTAMPTZ '2025-01-01'), INTERVAL 24 HOUR = INTERVAL 1 DAY FROM orders
+SELECT * FROM (SELECT id, paid FROM orders WHERE id % 2 = 0) z LEFT JOIN (SELECT id, coupon FROM orders WHERE id % 3 = 0) a USING (id)
+SELECT * FROM (SELECT id, paid FROM orders WHERE id % 2 = 0) RIGHT JOIN (SELECT id, coupon FROM orders WHERE id % 3 = 0) USING (id) WHERE id > 5
+SELECT id, count(*) FROM orders FULL JOIN (SELECT id + 9 AS id FROM orders) a USING (id) FULL JOIN (SELECT id + 30 AS id FROM orders) USING (id) GROUP BY id
+SELECT coupon FROM orders a JOIN (SELECT id FROM orders WHERE paid) b USING (id) WHERE id > 3 ORDER BY id DESC
+SELECT id FROM (SELECT id FROM orders ORDER BY id DESC) LIMIT 3
+WITH sorted AS (SELECT id, paid FROM orders ORDER BY createdAt, id) SELECT list(id), first(id) FROM sorted WHERE paid
+SELECT paid, sum(id) AS id FROM orders GROUP BY paid HAVING id > 200
+SELECT 2 * id ^ 2, substr(customer.city, -3), substr(coupon, -1, 1), coupon ~ '1', coupon SIMILAR TO 'A.*', coupon || '\\' LIKE '%\\' FROM orders
+SELECT regexp_replace(coupon, '([A-Z])', 'US$x\\1'), strptime('2026-01-02 03', '%Y-%m-%d %H')::DATE, json_extract_string(_rest, '/total/was/0') FROM orders
+SELECT price + 0.1, price % 0.05, price + 0.1 - price = 0.1, avg(price) OVER () FROM orders
 SELECT zip, price, price * 2, never, later.seen FROM orders
 SELECT id FROM orders WHERE price < {total} OR zip = '0{id}' OR never IS NOT NULL
 """.strip().splitlines()

@@ -69,6 +69,9 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
             let name =
                 field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
             let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
+            let may_be_text =
+                sql.contains(&format!("\"{name}\"")) && hint.as_ref().is_none_or(|hint| !hint.ends_with('?'));
+            let hint = if may_be_text { Some(format!("a text has single quotes: '{name}'")) } else { hint };
             let place = spanned.or_else(|| place_of(name, sql));
             Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
         }
@@ -81,11 +84,32 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
             if let Some((name, _)) =
                 what.strip_prefix("Invalid function '").and_then(|rest| rest.split_once('\'')) =>
         {
+            if functions.contains(&name) {
+                return Fault {
+                    place: place_of(name, sql),
+                    ..Fault::new(Cause::Query, format!("{name} takes other arguments"))
+                };
+            }
             let hint = suggestion(name, functions.iter().copied()).filter(|hint| hint.ends_with('?'));
             Fault {
                 hint,
                 place: place_of(name, sql),
                 ..Fault::new(Cause::Query, format!("there is no function {name}"))
+            }
+        }
+        DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
+            Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
+                .hint("write it as a join")
+        }
+        DataFusionError::NotImplemented(what) => {
+            // The rest prints the syntax tree.
+            let what = what.split(['{', '(']).next().unwrap_or_default().trim();
+            Fault {
+                place: spanned,
+                ..Fault::new(
+                    Cause::Query,
+                    format!("the engine lacks something that this query needs: {what}"),
+                )
             }
         }
         other => {

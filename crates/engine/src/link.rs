@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -30,7 +30,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Pipes {
     pub(crate) fn open() -> io::Result<(Pipes, Receiver<Query>)> {
-        let (asked, (sender, queries)) = (Arc::<Asked>::default(), channel());
+        let (asked, (sender, queries)) = (Arc::<Asked>::default(), sync_channel(1));
         let own = Arc::clone(&asked);
         std::thread::Builder::new().stack_size(256 << 10).spawn(move || {
             while listen(&own, &sender).is_ok() {}
@@ -45,7 +45,7 @@ impl Pipes {
     }
 }
 
-fn listen(asked: &Asked, queries: &Sender<Query>) -> io::Result<()> {
+fn listen(asked: &Asked, queries: &SyncSender<Query>) -> io::Result<()> {
     let (mut input, mut start) = (io::stdin().lock(), [0; 8]);
     input.read_exact(&mut start)?;
     let Lengths(message, bytes) = start.into();
@@ -55,8 +55,8 @@ fn listen(asked: &Asked, queries: &Sender<Query>) -> io::Result<()> {
     match serde_json::from_slice(&message)? {
         ToEngine::Query(query) => queries.send(query).map_err(io::Error::other),
         ToEngine::Reply(number, fault) => {
-            let asker = locked(asked).1.remove(&number);
-            let _has_left = asker.map(|asker| asker.send(fault.map_or(Ok(bytes.into()), Err)));
+            let waiter = locked(asked).1.remove(&number);
+            let _has_left = waiter.map(|waiter| waiter.send(fault.map_or(Ok(bytes.into()), Err)));
             Ok(())
         }
     }
@@ -64,12 +64,12 @@ fn listen(asked: &Asked, queries: &Sender<Query>) -> io::Result<()> {
 
 impl Link {
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Bytes, Fault> {
-        let (asker, reply) = oneshot::channel();
+        let (waiter, reply) = oneshot::channel();
         let gone = || Fault::new(Cause::Engine, "the query has ended");
         let number = {
             let (last, open) = &mut *locked(&self.asked);
             *last += 1;
-            open.insert(*last, asker);
+            open.insert(*last, waiter);
             *last
         };
         if self.write(&FromEngine::Ask(number, ask), &[]).is_err() {

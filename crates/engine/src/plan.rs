@@ -36,7 +36,7 @@ pub(crate) async fn rows_of(
         }
         statement => statement,
     };
-    let plan = match statement {
+    let (plan, is_sorted_within) = match statement {
         Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
             return texts([("name", link.ask_for(Ask::Names).await.map_err(failed)?)]);
         }
@@ -45,23 +45,24 @@ pub(crate) async fn rows_of(
             statement,
             ..
         } => {
-            return description(plan_of(&context, *statement, query, link).await?.schema().as_arrow());
+            return description(plan_of(&context, *statement, query, link).await?.0.schema().as_arrow());
         }
         statement => plan_of(&context, statement, query, link).await?,
     };
     let mut state = context.state();
-    if keeps_order(&plan)? {
+    if is_sorted_within || keeps_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
     execute_stream(state.create_physical_plan(&plan).await?, state.task_ctx())
 }
 
+/// Returns a plan, and whether it has a subquery whose order counts.
 async fn plan_of(
     context: &SessionContext,
     mut statement: Statement,
     query: &Query,
     link: &Link,
-) -> Result<LogicalPlan> {
+) -> Result<(LogicalPlan, bool)> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
     let only_reads = || {
         wrong("Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here")
@@ -74,15 +75,18 @@ async fn plan_of(
         if known.insert(relation.spelled.clone())
             && let Some(table) = table_of(&relation, link).await?
         {
-            columns.extend(table.schema().fields().iter().map(|field| field.name().clone()));
+            columns.push((
+                relation.spelled.clone(),
+                table.schema().fields().iter().map(|field| field.name().clone()).collect(),
+            ));
             context.register_table(TableReference::bare(relation.spelled), Arc::new(table))?;
         }
     }
-    let aliases = dialect::translate(&mut statement, &columns, &query.parameters)?;
+    let translated = dialect::translate(&mut statement, columns, &query.parameters)?;
     let plan = context.state().statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
     let reading = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reading.verify_plan(&plan).map_err(|_| only_reads())?;
-    with_spelling(plan, &aliases)
+    Ok((with_spelling(plan, &translated.aliases)?, translated.has_sorted_subquery))
 }
 
 /// Gives the results the spelling that their aliases had in the query, and the fields of an unnested struct their own names.

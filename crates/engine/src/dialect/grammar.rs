@@ -1,9 +1,10 @@
 //! Reads the text of a query.
 
 use std::any::TypeId;
+use std::ops::ControlFlow;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{Expr, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, Value, visit_expressions_mut};
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
@@ -36,8 +37,12 @@ impl Dialect for Grammar {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
-        let is_arrow = matches!(parser.peek_token_ref().token, Token::Arrow | Token::LongArrow);
-        is_arrow.then(|| Ok(self.prec_value(Precedence::DoubleColon)))
+        match parser.peek_token_ref().token {
+            Token::Arrow | Token::LongArrow => Some(Ok(self.prec_value(Precedence::DoubleColon))),
+            // It means a power here.
+            Token::Caret => Some(Ok(self.prec_value(Precedence::AtTz))),
+            _ => None,
+        }
     }
 
     with_syntax! {
@@ -76,4 +81,25 @@ pub(crate) fn parse(sql: &str) -> Result<Statement> {
 /// Reads an expression of our own.
 pub(super) fn expression(sql: &str) -> Result<Expr> {
     Ok(Parser::new(&Grammar).try_with_sql(sql)?.parse_expr()?)
+}
+
+/// Reads a list of results of our own.
+pub(super) fn results(sql: &str) -> Result<Vec<SelectItem>> {
+    Ok(Parser::new(&Grammar).try_with_sql(sql)?.parse_projection()?)
+}
+
+/// Reads an expression of our own, with `$1` for the first argument.
+pub(super) fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
+    let mut expr = expression(sql)?;
+    let _never_breaks = visit_expressions_mut(&mut expr, |part| {
+        if let Expr::Value(value) = part
+            && let Value::Placeholder(mark) = &value.value
+            && let Some((_, argument)) =
+                (1..).zip(arguments).find(|(number, _)| *mark == format!("${number}"))
+        {
+            *part = (*argument).clone();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(expr)
 }

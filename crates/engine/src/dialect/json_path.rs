@@ -70,8 +70,11 @@ impl ScalarUDFImpl for JsonFunction {
     }
 }
 
-/// Reads a key, the place in a list from 0 on, or a path such as `$.items[0]."a.b"`.
+/// Reads a key, the place in a list from 0 on, or a path such as `$.items[0]."a.b"` or `/items/0`.
 fn steps(path: &str, is_number: bool) -> Result<Vec<&str>> {
+    if let Some(pointer) = path.strip_prefix('/') {
+        return Ok(pointer.split('/').collect());
+    }
     let Some(mut rest) =
         path.strip_prefix('$').filter(|rest| !is_number && (rest.is_empty() || rest.starts_with(['.', '['])))
     else {

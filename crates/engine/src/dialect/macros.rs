@@ -1,19 +1,16 @@
-//! The functions and operators of `DuckDB` that `DataFusion` has under another name or in another form.
-
-use std::mem;
-use std::ops::ControlFlow;
+//! The functions of `DuckDB` that `DataFusion` has under another name or in another form.
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, Statement, Value, visit_expressions_mut,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Statement,
+    visit_expressions_mut,
 };
 
-use crate::dialect::grammar::expression;
-use crate::dialect::{finished, visited};
+use crate::dialect::grammar::filled;
+use crate::dialect::{finished, operators, visited};
 use crate::fault::wrong;
 
-const RENAMED: [(&str, &str); 16] = [
+const RENAMED: [(&str, &str); 18] = [
     ("approx_count_distinct", "approx_distinct"),
     ("approx_quantile", "approx_percentile_cont"),
     ("first", "first_value"),
@@ -22,8 +19,10 @@ const RENAMED: [(&str, &str); 16] = [
     ("lcase", "lower"),
     ("len", "length"),
     ("list", "array_agg"),
+    ("list_value", "make_array"),
     ("listagg", "string_agg"),
     ("regexp_matches", "regexp_like"),
+    ("sign", "signum"),
     ("split", "string_to_array"),
     ("str_split", "string_to_array"),
     ("strftime", "to_char"),
@@ -70,39 +69,16 @@ pub(super) fn expand(statement: &mut Statement) -> Result<()> {
 }
 
 fn expand_one(expr: &mut Expr) -> Result<()> {
-    let taken = |part: &mut Expr| mem::replace(part, Expr::value(Value::Null));
-    match expr {
-        Expr::BinaryOp { left, op: op @ (BinaryOperator::Arrow | BinaryOperator::LongArrow), right } => {
-            let sql = if *op == BinaryOperator::Arrow {
-                "json_extract($1, $2)"
-            } else {
-                "json_extract_string($1, $2)"
-            };
-            *expr = filled(sql, &[&taken(left), &taken(right)])?;
-        }
-        Expr::Cast { expr: value, data_type: DataType::JSON, .. } => {
-            *expr = filled("json_extract($1, '$')", &[&taken(value)])?
-        }
-        Expr::Cast {
-            expr: value,
-            data_type: DataType::Int(_) | DataType::Integer(_) | DataType::BigInt(_) | DataType::SmallInt(_),
-            ..
-        } => {
-            **value = filled("rounded_if_fraction($1)", &[&taken(value)])?;
-        }
-        Expr::Function(function) => {
-            let name = function.name.to_string().to_lowercase();
-            let name = RENAMED.iter().find(|(known, _)| *known == name).map_or(&*name, |(_, other)| {
-                function.name = ObjectName::from(vec![Ident::new(*other)]);
-                other
-            });
-            if let Some(arguments) = arguments(function)
-                && let Some(sql) = meaning(name, &arguments)?
-            {
-                *expr = with_clauses(filled(&sql, &arguments)?, function)?;
-            }
-        }
-        _ => {}
+    let Expr::Function(function) = expr else { return operators::expand(expr) };
+    let name = function.name.to_string().to_lowercase();
+    let name = RENAMED.iter().find(|(known, _)| *known == name).map_or(&*name, |(_, other)| {
+        function.name = ObjectName::from(vec![Ident::new(*other)]);
+        other
+    });
+    if let Some(arguments) = arguments(function)
+        && let Some(sql) = meaning(name, &arguments)?
+    {
+        *expr = with_clauses(filled(&sql, &arguments)?, function)?;
     }
     Ok(())
 }
@@ -134,6 +110,14 @@ fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
             "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
         }
         ("time_bucket", 2) => "date_bin($1::INTERVAL, $2, '2000-01-03T00:00:00Z')",
+        ("time_bucket", 3) => "date_bin($1::INTERVAL, $2, $3::TIMESTAMPTZ)",
+        // Without minutes, the hour would be lost.
+        ("to_timestamp", 2) if arguments.last().is_some_and(|form| lacks_minutes(&form.to_string())) => {
+            "to_timestamp($1 || ' 0', $2 || ' %M')"
+        }
+        ("avg" | "mean", 1) => "avg(double_if_decimal($1))",
+        ("regexp_replace", 3) => "regexp_replace($1, $2, replace($3, '$', '$$'))",
+        ("regexp_replace", 4) => "regexp_replace($1, $2, replace($3, '$', '$$'), $4)",
         ("count" | "count_star", 0) => "count(*)",
         ("count_if" | "countif", 1) => "count(*) FILTER (WHERE $1)",
         ("sum", 1) => "sum(widened_if_whole($1))",
@@ -157,6 +141,10 @@ fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
     Ok(Some(sql.to_owned()))
 }
 
+fn lacks_minutes(form: &str) -> bool {
+    (form.contains("%H") || form.contains("%I")) && !form.contains("%M")
+}
+
 /// Returns the SQL for how often a unit begins between two times.
 fn boundaries(unit: &str) -> Result<String> {
     let count = |time: &str| match unit {
@@ -172,21 +160,6 @@ fn boundaries(unit: &str) -> Result<String> {
     both.ok_or_else(|| {
         wrong("date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'")
     })
-}
-
-fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
-    let mut expr = expression(sql)?;
-    let _never_breaks = visit_expressions_mut(&mut expr, |part| {
-        if let Expr::Value(value) = part
-            && let Value::Placeholder(mark) = &value.value
-            && let Some((_, argument)) =
-                (1..).zip(arguments).find(|(number, _)| *mark == format!("${number}"))
-        {
-            *part = (*argument).clone();
-        }
-        ControlFlow::<()>::Continue(())
-    });
-    Ok(expr)
 }
 
 /// Gives the `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` of a call to what it stands for.

@@ -7,10 +7,15 @@ mod grammar;
 mod json_path;
 mod macros;
 mod names;
+mod operators;
 mod parameters;
 mod selects;
 mod shorthands;
+mod times;
 mod typed;
+mod unnest;
+mod using;
+mod walk;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -24,7 +29,7 @@ use serde_json::value::RawValue;
 pub(crate) use crate::dialect::grammar::parse;
 pub(crate) use crate::dialect::macros::macro_names;
 use crate::dialect::names::Names;
-pub(crate) use crate::dialect::names::{Relation, free_name, relations};
+pub(crate) use crate::dialect::names::{Columns, Relation, free_name, relations};
 pub(crate) use crate::dialect::typed::planner;
 
 /// Returns the functions that translated queries need besides those of `DataFusion`.
@@ -32,20 +37,31 @@ pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
     typed::functions().into_iter().chain(json_path::functions()).map(Arc::new).collect()
 }
 
-/// Translates a statement whose tables have these columns. Returns the aliases of its results, as they were typed.
+/// What a translation has removed from a statement, and its plan still has to respect.
+pub(crate) struct Translated {
+    /// The aliases of its results, as they were typed.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) has_sorted_subquery: bool,
+}
+
+/// Translates a statement whose tables have these columns.
 pub(crate) fn translate(
     statement: &mut Statement,
-    columns: &[String],
+    columns: Columns,
     parameters: &BTreeMap<String, Box<RawValue>>,
-) -> Result<Vec<String>> {
-    let mut names = Names::of(statement, columns);
+) -> Result<Translated> {
+    let names = Names::of(statement, columns.clone());
     // Results are named after the query as it was typed, so this step is the first.
-    finished(statement.visit(&mut selects::Selects(&names, 0)))?;
+    let mut selects = selects::Selects::new(&names);
+    finished(statement.visit(&mut selects))?;
     let aliases =
         if let Statement::Query(query) = statement { selects::aliases(&query.body) } else { Vec::new() };
+    let translated = Translated { aliases, has_sorted_subquery: selects.has_sorted_subquery };
+    // That step has added names.
+    let mut names = Names::of(statement, columns);
     finished(statement.visit(&mut names))?;
     parameters::fill_in(statement, parameters)?;
-    macros::expand(statement).map(|()| aliases)
+    macros::expand(statement).map(|()| translated)
 }
 
 /// The visitors of a syntax tree break with a boxed error, which keeps their frames small.

@@ -8,9 +8,9 @@ use std::ops::ControlFlow;
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ExcludeSelectItem, Expr, Ident, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
-    Query, Select, SelectItem, SelectItemQualifiedWildcardKind, Statement, TableAlias, TableFactor, Value,
-    Visit, VisitMut, Visitor, VisitorMut,
+    AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, Statement, TableAlias, TableFactor, Value, Visit, VisitMut, Visitor,
+    VisitorMut,
 };
 
 use crate::dialect::{Visited, finished};
@@ -26,11 +26,15 @@ pub(crate) struct Relation {
     pub(crate) is_defined: bool,
 }
 
+pub(crate) type Columns = Vec<(String, Vec<String>)>;
+
 /// The spellings of names, by their lower case.
 #[derive(Default)]
 pub(super) struct Names {
     columns: HashMap<String, Vec<String>>,
     tables: HashMap<String, Vec<String>>,
+    /// The columns of each table of the daemon, by the name that the query has for it.
+    of_tables: Columns,
     /// The names that `WITH` defines.
     defined: Vec<String>,
 }
@@ -78,8 +82,12 @@ pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
         }
     }
 
-    let mut found = Relations(Names::of(statement, &[]).defined, Vec::new());
+    let mut found = Relations(Names::of(statement, Vec::new()).defined, Vec::new());
     finished(VisitMut::visit(statement, &mut found)).map(|()| found.1)
+}
+
+pub(super) fn is_same(name: &Ident, other: &Ident) -> bool {
+    name.value.to_lowercase() == other.value.to_lowercase()
 }
 
 pub(super) fn alias_of(name: Ident) -> TableAlias {
@@ -129,9 +137,9 @@ fn respell(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
 }
 
 impl Names {
-    pub(super) fn of(statement: &Statement, columns: &[String]) -> Names {
-        let mut names = Names::default();
-        for column in columns {
+    pub(super) fn of(statement: &Statement, of_tables: Columns) -> Names {
+        let mut names = Names { of_tables, ..Names::default() };
+        for column in names.of_tables.iter().flat_map(|(_, columns)| columns) {
             add(&mut names.columns, column);
         }
         let _never_breaks = Visit::visit(statement, &mut names);
@@ -141,6 +149,26 @@ impl Names {
     /// Returns how many columns and aliases have a name.
     pub(super) fn meanings(&self, name: &str) -> usize {
         self.columns.get(&name.to_lowercase()).map_or(0, Vec::len)
+    }
+
+    /// Returns the columns of a table, unless the query itself makes it.
+    fn columns_of(&self, factor: &TableFactor) -> Option<&[String]> {
+        let TableFactor::Table { name, args: None, .. } = factor else { return None };
+        let name = name.0.last()?.as_ident().filter(|name| !self.defined.contains(&name.value))?;
+        self.of_tables.iter().find(|(table, _)| *table == name.value).map(|(_, columns)| &columns[..])
+    }
+
+    pub(super) fn has_column(&self, table: &TableFactor, name: &Ident) -> Option<bool> {
+        Some(self.columns_of(table)?.iter().any(|column| column.to_lowercase() == name.value.to_lowercase()))
+    }
+
+    pub(super) fn spelling_in(&self, table: &TableFactor, name: &Ident) -> Ident {
+        let own = self
+            .columns_of(table)
+            .into_iter()
+            .flatten()
+            .find(|column| column.to_lowercase() == name.value.to_lowercase());
+        Ident::with_quote('"', own.unwrap_or(&name.value))
     }
 
     pub(super) fn is_table(&self, name: &Ident) -> bool {
@@ -193,7 +221,7 @@ impl Visitor for Names {
             match item {
                 SelectItem::ExprWithAlias { alias, .. } => add_alias(&mut self.columns, alias),
                 SelectItem::UnnamedExpr(expr) if let Some(name) = last_field(expr) => {
-                    add_alias(&mut self.columns, name)
+                    add_alias(&mut self.columns, name);
                 }
                 _ => {}
             }
@@ -286,15 +314,6 @@ impl VisitorMut for Names {
                 for replaced in options.opt_replace.iter_mut().flat_map(|replace| &mut replace.items) {
                     respell(&self.columns, &mut replaced.column_name);
                 }
-            }
-        }
-        for join in select.from.iter_mut().flat_map(|tables| &mut tables.joins) {
-            use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-            if let Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on)
-            | FullOuter(on) = &mut join.join_operator
-                && let JoinConstraint::Using(names) = on
-            {
-                self.respell_columns(names);
             }
         }
         ControlFlow::Continue(())

@@ -1,44 +1,106 @@
 //! What `DuckDB` allows in a `SELECT` and `DataFusion` does not, and the names that it gives to results.
 
 use std::collections::HashSet;
-use std::mem;
 use std::ops::ControlFlow;
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, Ident, JoinConstraint, JoinOperator, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias, TableFactor, VisitMut, VisitorMut,
-    visit_expressions_mut,
+    Expr, Ident, LimitClause, OrderBy, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    SetOperator, SetQuantifier, TableFactor, Value, VisitorMut,
 };
 
-use crate::dialect::grammar::{expression, parse};
-use crate::dialect::names::{Names, alias_of, free_name, last_field, name_of};
-use crate::dialect::{Visited, visited};
+use crate::dialect::grammar::expression;
+use crate::dialect::names::{Names, alias_of, free_name, is_same, last_field};
+use crate::dialect::walk::replace;
+use crate::dialect::{Visited, unnest, using, visited};
 use crate::fault::wrong;
 
-/// Has the names of a query, and the number of its subqueries without one.
-pub(super) struct Selects<'n>(pub(super) &'n Names, pub(super) u32);
+pub(super) struct Selects<'n> {
+    names: &'n Names,
+    /// How many subqueries have got a name.
+    named: u32,
+    pub(super) has_sorted_subquery: bool,
+}
 
 impl VisitorMut for Selects<'_> {
     type Break = Box<DataFusionError>;
 
-    /// `DataFusion` cannot join a subquery without a name to a table that has one of its columns.
-    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> Visited {
-        if let TableFactor::Derived { alias: alias @ None, .. } = factor {
-            self.1 += 1;
-            *alias = Some(alias_of(Ident::new(format!("subquery_{}", self.1))));
-        }
-        ControlFlow::Continue(())
+    fn pre_visit_query(&mut self, query: &mut Query) -> Visited {
+        query
+            .with
+            .iter_mut()
+            .flat_map(|with| &mut with.cte_tables)
+            .for_each(|defined| self.keep_order(&mut defined.query));
+        visited(self.translate(&mut query.body, &mut query.order_by))
     }
 
-    fn post_visit_select(&mut self, select: &mut Select) -> Visited {
-        self.name_results(select);
-        self.resolve_aliases(select);
-        visited(join_lists(select))
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> Visited {
+        match factor {
+            TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
+                return visited(Err(wrong("a table cannot be sampled: write WHERE random() < 0.1")));
+            }
+            TableFactor::Derived { subquery, .. } => self.keep_order(subquery),
+            _ => {}
+        }
+        ControlFlow::Continue(())
     }
 }
 
 impl Selects<'_> {
+    pub(super) fn new(names: &Names) -> Selects<'_> {
+        Selects { names, named: 0, has_sorted_subquery: false }
+    }
+
+    fn translate(&mut self, body: &mut SetExpr, order: &mut Option<OrderBy>) -> Result<()> {
+        match body {
+            // `DataFusion` miscounts the rows that are there several times.
+            SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. }
+                if *op != SetOperator::Union =>
+            {
+                Err(wrong(format!("{op} works here only without ALL")))
+            }
+            SetExpr::SetOperation { left, right, .. } => {
+                [left, right].into_iter().try_for_each(|side| self.translate(side, &mut None))
+            }
+            SetExpr::Select(select) => {
+                self.name_subqueries(select);
+                self.name_results(select);
+                self.resolve_aliases(select);
+                using::spell_out(select, order, self.names)?;
+                unnest::join_lists(select, order)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// `DataFusion` ignores the order of a subquery that has no limit.
+    fn keep_order(&mut self, subquery: &mut Query) {
+        if subquery.order_by.is_some() {
+            let all = Some(Expr::value(Value::Number((1_u64 << 40).to_string(), false)));
+            subquery.limit_clause.get_or_insert(LimitClause::LimitOffset {
+                limit: all,
+                offset: None,
+                limit_by: Vec::new(),
+            });
+            self.has_sorted_subquery = true;
+        }
+    }
+
+    /// `DataFusion` cannot join a subquery without a name to a table that has one of its columns.
+    fn name_subqueries(&mut self, select: &mut Select) {
+        for tables in &mut select.from {
+            for factor in [&mut tables.relation]
+                .into_iter()
+                .chain(tables.joins.iter_mut().map(|join| &mut join.relation))
+            {
+                if let TableFactor::Derived { alias: alias @ None, .. } = factor {
+                    self.named += 1;
+                    *alias = Some(alias_of(Ident::new(format!("subquery_{}", self.named))));
+                }
+            }
+        }
+    }
+
     /// Calls `customer.city` `city`, and any other expression by its text.
     fn name_results(&self, select: &mut Select) {
         let has_star = select
@@ -49,7 +111,7 @@ impl Selects<'_> {
             select.projection.iter().filter_map(alias_in).map(str::to_lowercase).collect();
         for item in &mut select.projection {
             if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(path), _) = item
-                && !matches!(&path.0[..], [table] if table.as_ident().is_some_and(|table| self.0.is_table(table)))
+                && !matches!(&path.0[..], [table] if table.as_ident().is_some_and(|table| self.names.is_table(table)))
                 && let Ok(fields) = expression(&format!("unnest({item})").replace(".*)", ")"))
             {
                 *item = SelectItem::UnnamedExpr(fields);
@@ -63,7 +125,7 @@ impl Selects<'_> {
                 Expr::Identifier(name) => (name.value.clone(), true),
                 Expr::CompoundIdentifier(path)
                     if let [table, name] = &path[..]
-                        && self.0.is_table(table) =>
+                        && self.names.is_table(table) =>
                 {
                     (name.value.clone(), true)
                 }
@@ -71,7 +133,7 @@ impl Selects<'_> {
             };
             // A star may bring a column of the same name.
             if has_star
-                && self.0.meanings(&name) > usize::from(last_field(expr).is_some())
+                && self.names.meanings(&name) > usize::from(last_field(expr).is_some())
                 && !matches!(expr, Expr::CompoundIdentifier(_) if is_column)
             {
                 taken.insert(name.to_lowercase());
@@ -87,7 +149,7 @@ impl Selects<'_> {
     fn resolve_aliases(&self, select: &mut Select) {
         let mut known: Vec<(String, Expr)> = Vec::new();
         let resolve = |within: &mut Expr, known: &[(String, Expr)]| {
-            replace(within, |expr| {
+            replace(within, |expr, _| {
                 let Expr::Identifier(name) = expr else { return None };
                 let (_, meant) = known.iter().find(|(alias, _)| *alias == name.value.to_lowercase())?;
                 Some(Expr::Nested(Box::new(meant.clone())))
@@ -96,11 +158,24 @@ impl Selects<'_> {
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { expr, alias } = item {
                 resolve(expr, &known);
-                if self.0.meanings(&alias.value) == 1 {
+                if self.names.meanings(&alias.value) == 1 {
                     known.push((alias.value.to_lowercase(), expr.clone()));
                 }
             }
         }
+        // In `sum(x) AS x … HAVING x > 1`, the name can only mean the result.
+        let Select { having, projection, .. } = select;
+        replace(having, |expr, is_in_call| {
+            let Expr::Identifier(name) = expr else { return None };
+            projection.iter().find_map(|item| match item {
+                SelectItem::ExprWithAlias { expr: meant @ Expr::Function(_), alias }
+                    if !is_in_call && is_same(alias, name) =>
+                {
+                    Some(meant.clone())
+                }
+                _ => None,
+            })
+        });
         select.selection.iter_mut().for_each(|condition| resolve(condition, &known));
     }
 }
@@ -117,103 +192,4 @@ pub(super) fn aliases(body: &SetExpr) -> Vec<String> {
 
 fn alias_in(item: &SelectItem) -> Option<&str> {
     if let SelectItem::ExprWithAlias { alias, .. } = item { Some(&alias.value) } else { None }
-}
-
-fn replace(within: &mut impl VisitMut, other: impl Fn(&Expr) -> Option<Expr>) {
-    let _never_breaks = visit_expressions_mut(within, |expr| {
-        if let Some(other) = other(expr) {
-            *expr = other;
-        }
-        ControlFlow::<()>::Continue(())
-    });
-}
-
-/// Returns the list and the alias of `unnest(list) AS alias`.
-fn unnested(factor: &TableFactor) -> Option<(Expr, Option<TableAlias>)> {
-    let (name, args, alias) = match factor {
-        TableFactor::UNNEST { array_exprs, alias, with_ordinality: false, .. }
-            if let [list] = &array_exprs[..] =>
-        {
-            return Some((list.clone(), alias.clone()));
-        }
-        TableFactor::Table { name, args: Some(args), alias, with_ordinality: false, .. } => {
-            (name, &args.args, alias)
-        }
-        TableFactor::Function { name, args, alias, with_ordinality: false, .. } => (name, args, alias),
-        _ => return None,
-    };
-    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(list))] = &args[..] else { return None };
-    name.to_string().eq_ignore_ascii_case("unnest").then(|| (list.clone(), alias.clone()))
-}
-
-/// Turns `FROM t, unnest(list) u(item)` into `FROM (SELECT *, unnest(list) AS item FROM t) t`.
-fn join_lists(select: &mut Select) -> Result<()> {
-    let mut lists = Vec::new();
-    let mut is_first = true;
-    select.from.retain_mut(|tables| {
-        let list =
-            unnested(&tables.relation).filter(|_| !mem::take(&mut is_first) && tables.joins.is_empty());
-        is_first = false;
-        tables.joins.retain(|join| {
-            let list = unnested(&join.relation)
-                .filter(|_| join.join_operator == JoinOperator::CrossJoin(JoinConstraint::None));
-            list.map(|list| lists.push(list)).is_none()
-        });
-        list.map(|list| lists.push(list)).is_none()
-    });
-    let mut columns = Vec::new();
-    for (mut list, alias) in lists {
-        columns.iter().for_each(|column| drop_table(&mut list, column));
-        let table = alias.as_ref().map_or_else(|| Ident::new("unnest"), |alias| alias.name.clone());
-        let item = alias
-            .and_then(|alias| alias.columns.into_iter().next())
-            .map_or_else(|| table.clone(), |column| column.name);
-        let mut factors: Vec<&mut TableFactor> = select
-            .from
-            .iter_mut()
-            .flat_map(|tables| {
-                [&mut tables.relation]
-                    .into_iter()
-                    .chain(tables.joins.iter_mut().map(|join| &mut join.relation))
-            })
-            .collect();
-        let text = list.to_string().replace('"', "").to_lowercase();
-        let has_list = |factor: &&mut TableFactor| {
-            name_of(factor).is_some_and(|name| text.starts_with(&format!("{}.", name.value.to_lowercase())))
-        };
-        let owner = factors.swap_remove(factors.iter().position(has_list).unwrap_or(0));
-        *owner = with_items(owner, &list, &item)?;
-        columns.push((table, item));
-    }
-    columns.iter().for_each(|column| drop_table(select, column));
-    Ok(())
-}
-
-fn with_items(owner: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFactor> {
-    let unknown = || wrong("this unnest cannot be joined: write it in the SELECT of a subquery");
-    let Statement::Query(mut subquery) = parse(&format!("SELECT *, unnest({list}) AS {item} FROM t"))? else {
-        return Err(unknown());
-    };
-    let SetExpr::Select(inner) = &mut *subquery.body else { return Err(unknown()) };
-    inner.from.iter_mut().for_each(|tables| tables.relation = owner.clone());
-    Ok(TableFactor::Derived {
-        lateral: false,
-        subquery,
-        alias: name_of(owner).cloned().map(alias_of),
-        sample: None,
-    })
-}
-
-/// Turns `u.item.qty` into `item.qty`, because the table `u` is gone.
-fn drop_table(within: &mut impl VisitMut, (table, item): &(Ident, Ident)) {
-    let is = |name: &Ident, other: &Ident| name.value.to_lowercase() == other.value.to_lowercase();
-    replace(within, |expr| {
-        let Expr::CompoundIdentifier(path) = expr else { return None };
-        let [first, second, rest @ ..] = &path[..] else { return None };
-        let is_item = is(first, table) && (is(second, item) || (is(table, item) && second.value == "unnest"));
-        let path = || [std::slice::from_ref(item), rest].concat();
-        is_item.then(|| {
-            if rest.is_empty() { Expr::Identifier(item.clone()) } else { Expr::CompoundIdentifier(path()) }
-        })
-    });
 }

@@ -7,7 +7,7 @@ use datafusion::arrow::array::{ArrayRef, Datum};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{Column, DFSchema, TableReference, plan_err};
+use datafusion::common::{Column, DFSchema, ScalarValue, TableReference, plan_err};
 use datafusion::error::Result;
 use datafusion::functions::core::expr_fn::get_field;
 use datafusion::functions::math::expr_fn::round;
@@ -17,30 +17,32 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, GetFieldAccess, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility, cast, create_udf,
+    Signature, Volatility, cast, create_udf, lit,
 };
 use datafusion::physical_expr_common::datum::apply;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use query_wire::{Cause, Fault};
 
+use crate::dialect::times::{INTERVAL, in_days, with_seconds};
 use crate::fault::{unknown, wrong};
-use crate::table::sql_name;
+use crate::table::{is_text, sql_name};
 
 /// The planner replaces each call of these. They are registered only so that their names are known.
-const REPLACED: [&str; 3] = ["widened_if_whole", "rounded_if_fraction", "epoch_ms"];
+const REPLACED: [&str; 4] = ["double_if_decimal", "widened_if_whole", "rounded_if_fraction", "epoch_ms"];
 
 #[derive(Debug)]
 struct Typed {
     add: ScalarUDF,
     subtract: ScalarUDF,
     multiply: ScalarUDF,
+    in_days: ScalarUDF,
 }
 
 pub(crate) fn planner() -> Arc<dyn ExprPlanner> {
     let checked = |name, kernel: fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError>| {
-        let run = move |values: &[ColumnarValue]| match values {
-            [left, right] => apply(left, right, kernel),
-            _ => plan_err!("an operator has two sides"),
+        let run = move |values: &[ColumnarValue]| {
+            let [left, right] = values else { return plan_err!("an operator has two sides") };
+            apply(left, right, kernel)
         };
         create_udf(name, vec![DataType::Int64; 2], DataType::Int64, Volatility::Immutable, Arc::new(run))
     };
@@ -48,24 +50,74 @@ pub(crate) fn planner() -> Arc<dyn ExprPlanner> {
         add: checked("add", numeric::add),
         subtract: checked("subtract", numeric::sub),
         multiply: checked("multiply", numeric::mul),
+        in_days: in_days(),
     })
 }
 
-pub(super) fn functions() -> [ScalarUDF; 3] {
+pub(super) fn functions() -> [ScalarUDF; 4] {
     REPLACED.map(|name| {
         let run = move |_: &[ColumnarValue]| plan_err!("{name} takes one value");
         create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
     })
 }
 
+impl Typed {
+    /// Converts one side of an operator, given its own type and that of the other side.
+    fn fitted(&self, side: Expr, (own, other): (&DataType, &DataType), compares: bool) -> Expr {
+        let is_length = |of: &DataType| matches!(of, DataType::Interval(_) | DataType::Duration(_));
+        let (is_length, others_is_length) = (is_length(own), is_length(other));
+        match (&side, other) {
+            _ if compares
+                && (is_length || is_text(own))
+                && (others_is_length || is_text(other))
+                && (is_length || others_is_length) =>
+            {
+                self.in_days.call(vec![cast(side, INTERVAL)])
+            }
+            // A date would stay a date, and lose the hours.
+            _ if *own == DataType::Date32 && others_is_length => {
+                cast(side, DataType::Timestamp(TimeUnit::Microsecond, None))
+            }
+            // In nanoseconds, the year 9999 would be too large.
+            (
+                Expr::Literal(ScalarValue::Utf8(Some(text)), _),
+                DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _),
+            ) if compares => cast(lit(with_seconds(text)), other.clone()),
+            // The shortest text of a double is what was typed.
+            (Expr::Literal(ScalarValue::Float64(Some(number)), _), DataType::Decimal128(..)) => {
+                let text = number.to_string();
+                let (digits, scale) = (
+                    text.bytes().filter(u8::is_ascii_digit).count(),
+                    text.split('.').nth(1).map_or(0, str::len),
+                );
+                let exact = u8::try_from(digits)
+                    .ok()
+                    .filter(|digits| (1..=18).contains(digits))
+                    .zip(i8::try_from(scale).ok());
+                exact.map_or(side, |(digits, scale)| cast(lit(text), DataType::Decimal128(digits, scale)))
+            }
+            _ => side,
+        }
+    }
+}
+
 impl ExprPlanner for Typed {
     fn plan_binary_op(&self, raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
-        use BinaryOperator::{Divide, DuckIntegerDivide, Minus, Multiply, Plus};
+        use BinaryOperator::{
+            Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
+        };
+        let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
         // Finding a type walks the whole expression, which would take long in a condition with thousands of parts.
-        if !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide) {
+        if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }
         let types = [&raw.left, &raw.right].map(|side| side.get_type(schema).unwrap_or(DataType::Null));
+        let [of_left, of_right] = &types;
+        let (left, right) = (
+            self.fitted(raw.left, (of_left, of_right), compares),
+            self.fitted(raw.right, (of_right, of_left), compares),
+        );
+        let raw = RawBinaryExpr { op: raw.op, left, right };
         let (are_whole, are_numbers) =
             (types.iter().all(DataType::is_integer), types.iter().all(DataType::is_numeric));
         let as_type = |of: DataType| [&raw.left, &raw.right].map(|side| cast(side.clone(), of.clone()));
@@ -87,7 +139,7 @@ impl ExprPlanner for Typed {
         let name = raw.func.name();
         let (Some((first, rest)), true) = (
             raw.args.split_first(),
-            REPLACED.contains(&name) || ["character_length", "contains"].contains(&name),
+            REPLACED.contains(&name) || ["character_length", "contains", "date_part"].contains(&name),
         ) else {
             return Ok(PlannerResult::Original(raw));
         };
@@ -97,7 +149,11 @@ impl ExprPlanner for Typed {
             ("widened_if_whole", [], _) if of.is_integer() => cast(value, DataType::Decimal128(28, 0)),
             ("widened_if_whole", [], DataType::Boolean) => cast(value, DataType::Int64),
             ("rounded_if_fraction", [], _) if of.is_numeric() && !of.is_integer() => round(vec![value]),
-            ("widened_if_whole" | "rounded_if_fraction", [], _) => value,
+            ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
+            ("widened_if_whole" | "rounded_if_fraction" | "double_if_decimal", [], _) => value,
+            ("date_part", [length], _) if matches!(length.get_type(schema)?, DataType::Duration(_)) => {
+                raw.func.call(vec![value, self.in_days.call(vec![cast(length.clone(), INTERVAL)])])
+            }
             ("epoch_ms", [], _) if of.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
             ("epoch_ms", [], _) => cast(cast(value, milliseconds), DataType::Int64),
             ("character_length", [], DataType::List(_)) => cast(array_length(value), DataType::Int64),

@@ -46,7 +46,11 @@ pub(super) fn run(
 async fn records_where(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
     // SQL also finds a table by a name that is only like its stream's.
     let _exists: StreamRow = client.get(&[name]).await?;
-    let sql = format!("SELECT _record FROM \"{name}\" WHERE (\n{condition}\n) LIMIT {}", ERASED_MAX + 1);
+    // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
+    let sql = format!(
+        "SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {}",
+        ERASED_MAX + 1
+    );
     let (_, rows) = cells(client, &sql).await.map_err(|failure| {
         // The place would count the text around the condition too.
         let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);

@@ -48,7 +48,7 @@ pub(super) async fn answer(
     let (body, _share) = unpacked(&api, &headers, body, BODY_BYTES_MAX).await?;
     let daemon = &api.daemon;
     let tables = Tables::new((&daemon.streams, &daemon.catalog), now.engines.files(), sender.rights);
-    let mut pieces = daemon.queries.begin(query_in(&body, format)?, tables);
+    let mut pieces = daemon.queries.begin(query_in(&body, format)?, tables, daemon.running());
     let (kind, mut first) = (
         if matches!(format, Format::Csv | Format::Sheet) {
             "text/csv; charset=utf-8"

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use host::locked;
 use quantity::{show_bytes, show_duration};
 use query_wire::{Cause, Fault, PIECE_BYTES_MAX, Query};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::server::chosen::QueryLimits;
@@ -56,13 +56,19 @@ impl Queries {
         })
     }
 
-    /// Begins a query. Dropping the receiver ends it.
-    pub(super) fn begin(self: &Arc<Queries>, query: Query, tables: Tables) -> mpsc::Receiver<Piece> {
+    /// Begins a query. Dropping the receiver ends it. So does the end of `running`, because a successor waits for this daemon.
+    pub(super) fn begin(
+        self: &Arc<Queries>,
+        query: Query,
+        tables: Tables,
+        mut running: watch::Receiver<()>,
+    ) -> mpsc::Receiver<Piece> {
         let (own, (pieces, receiver)) = (Arc::clone(self), mpsc::channel(1));
         tokio::spawn(async move {
             let end = tokio::select! {
                 end = own.run(query, &tables, &pieces) => Some(end),
                 () = pieces.closed() => None,
+                _ = running.changed() => None,
             };
             own.count(end.as_ref());
             if let Some(end) = end {

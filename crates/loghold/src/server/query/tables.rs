@@ -20,14 +20,16 @@ use crate::server::s3::Files;
 /// The most tables in one query.
 const TABLES_MAX: usize = 64;
 
+/// The namespace and the name of a table.
+type Key = (String, String);
+
 #[derive(Debug)]
 pub(in crate::server) struct Tables {
     streams: Streams,
     catalog: Catalog,
     buckets: Files,
     rights: Arc<Rights>,
-    /// Each with its namespace and name.
-    open: Mutex<Vec<((String, String), Arc<OpenTable>)>>,
+    open: Mutex<Vec<(Key, Arc<OpenTable>)>>,
     /// The URL of each file, by the name that the engine has for it.
     files: Mutex<HashMap<String, String>>,
 }
@@ -130,7 +132,7 @@ impl Tables {
         Ok(Table { number: open.len() - 1, schema })
     }
 
-    async fn open(&self, (namespace, name): &(String, String)) -> Result<Option<OpenTable>, Fault> {
+    async fn open(&self, (namespace, name): &Key) -> Result<Option<OpenTable>, Fault> {
         let catalog = &self.catalog;
         if let Some(owner) = catalog.owner_of(namespace).await.map_err(|error| unreadable(&error))? {
             let at = owner.door.and_then(|door| door.http).unwrap_or(owner.place);

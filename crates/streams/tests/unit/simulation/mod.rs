@@ -25,7 +25,8 @@ fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledg
 
 #[test]
 fn an_owner_that_is_overtaken_within_a_checkpoint_removes_nothing_that_its_successor_needs() {
-    let requests = (0..).take_while(|after| failover::Run::new(*after).stall_in_checkpoint(*after)).count();
+    let requests =
+        (0..100).take_while(|after| failover::Run::new(*after).stall_in_checkpoint(*after)).count();
     assert!(requests > 5, "no checkpoint was due");
 }
 
@@ -40,7 +41,7 @@ fn an_entry_without_an_answer_is_shown_to_no_reader_and_hides_no_later_change() 
 
 #[test]
 fn a_stream_whose_removal_is_cut_short_is_whole_or_gone() {
-    assert!((0..).take_while(|after| failover::Run::new(*after).die_in_removal(*after)).count() > 2);
+    assert!((0..100).take_while(|after| failover::Run::new(*after).die_in_removal(*after)).count() > 2);
 }
 
 #[test]

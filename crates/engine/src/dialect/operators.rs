@@ -1,0 +1,79 @@
+//! The operators and casts that mean something else in `DataFusion` than in `DuckDB`.
+
+use std::mem;
+
+use datafusion::error::Result;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, TypedString, Value, ValueWithSpan};
+
+use crate::dialect::grammar::filled;
+use crate::dialect::times::with_seconds;
+
+const MATCHES: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
+const DIFFERS: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
+
+pub(super) fn expand(expr: &mut Expr) -> Result<()> {
+    let taken = |part: &mut Expr| mem::replace(part, Expr::value(Value::Null));
+    match expr {
+        Expr::BinaryOp { left, op, right } if let Some(sql) = meaning(op) => {
+            *expr = filled(sql, &[&taken(left), &taken(right)])?;
+        }
+        Expr::SimilarTo { negated, expr: text, pattern, .. } => {
+            *expr = filled(if *negated { DIFFERS } else { MATCHES }, &[text, pattern])?;
+        }
+        // The planner sees to comparisons.
+        Expr::Between { expr: value, negated, low, high } => {
+            *expr = filled(
+                if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
+                &[value, low, high],
+            )?;
+        }
+        // Without ESCAPE, a backslash is a letter like any other.
+        Expr::Like { pattern, escape_char: None, any: false, .. }
+        | Expr::ILike { pattern, escape_char: None, any: false, .. } => {
+            **pattern = filled(r"replace($1, '\', '\\')", &[&taken(pattern)])?;
+        }
+        // A negative start counts from the end.
+        Expr::Substring { expr: text, substring_from: Some(start), .. }
+            if !matches!(**start, Expr::Value(_)) =>
+        {
+            **start = filled("CASE WHEN $2 < 0 THEN length($1) + $2 + 1 ELSE $2 END", &[text, start])?;
+        }
+        Expr::Extract { field, expr: time, .. } => {
+            let field = Expr::value(Value::SingleQuotedString(field.to_string().replace('\'', "")));
+            *expr = filled("date_part($1, $2)", &[&field, &taken(time)])?;
+        }
+        Expr::TypedString(TypedString { data_type: DataType::Timestamp(..), value, .. }) => {
+            add_seconds(value);
+        }
+        Expr::Cast { expr: value, data_type, .. } => match (data_type, &mut **value) {
+            (DataType::Timestamp(..), Expr::Value(text)) => add_seconds(text),
+            (DataType::JSON, value) => *expr = filled("json_extract($1, '$')", &[&taken(value)])?,
+            (
+                DataType::Int(_) | DataType::Integer(_) | DataType::BigInt(_) | DataType::SmallInt(_),
+                value,
+            ) => {
+                *value = filled("rounded_if_fraction($1)", &[&taken(value)])?;
+            }
+            _ => {}
+        },
+        _ => {}
+    }
+    Ok(())
+}
+
+fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
+    Some(match operator {
+        BinaryOperator::Arrow => "json_extract($1, $2)",
+        BinaryOperator::LongArrow => "json_extract_string($1, $2)",
+        BinaryOperator::BitwiseXor => "power($1::DOUBLE, $2::DOUBLE)",
+        BinaryOperator::PGRegexMatch => MATCHES,
+        BinaryOperator::PGRegexNotMatch => DIFFERS,
+        _ => return None,
+    })
+}
+
+fn add_seconds(value: &mut ValueWithSpan) {
+    if let Value::SingleQuotedString(text) = &mut value.value {
+        *text = with_seconds(text);
+    }
+}
