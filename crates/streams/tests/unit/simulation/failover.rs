@@ -356,10 +356,19 @@ impl Run {
         self.replace();
     }
 
-    /// The owner stalls at one request while a checkpoint is due. Returns whether it has made so many.
-    pub(super) fn stall_in_checkpoint(mut self, after: u64) -> bool {
-        self.append_some(19);
-        self.world.time.advance(Duration::from_mins(10));
+    /// Returns how many appends come before the one that leads to the first checkpoint.
+    pub(super) fn appends_before_checkpoint(mut self) -> u64 {
+        let removes_objects = |_: &u64| {
+            let before = locked(&self.bucket.objects).len();
+            self.append_some(1);
+            locked(&self.bucket.objects).len() < before
+        };
+        (0..100).find(removes_objects).unwrap()
+    }
+
+    /// After some appends, the owner stalls at one request of the next. Returns whether it has made so many.
+    pub(super) fn stall_after(mut self, appends: u64, after: u64) -> bool {
+        self.append_some(appends);
         self.uids += 1;
         let has_stalled = self.stall_at((0, Wish::Append { uid: self.uids }), after);
         self.lose_all_disks();

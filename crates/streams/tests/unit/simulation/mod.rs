@@ -25,9 +25,9 @@ fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledg
 
 #[test]
 fn an_owner_that_is_overtaken_within_a_checkpoint_removes_nothing_that_its_successor_needs() {
-    let requests =
-        (0..100).take_while(|after| failover::Run::new(*after).stall_in_checkpoint(*after)).count();
-    assert!(requests > 5, "no checkpoint was due");
+    let appends = failover::Run::new(1).appends_before_checkpoint();
+    let requests = (0..100).take_while(|after| failover::Run::new(1).stall_after(appends, *after)).count();
+    assert!(requests > 20, "the checkpoint has removed nothing");
 }
 
 #[test]
