@@ -3,6 +3,7 @@ ClickHouse has other packages than the rest. Requests and answers are pickled on
 
 import operator
 import pickle
+import re
 import runpy
 import sys
 import traceback
@@ -97,7 +98,7 @@ class DataFusion:
 
         context = datafusion.SessionContext()
         runpy.run_path("loghold_tables.py")["loghold_datafusion"](context, "t", f"default.{table}")
-        frame = context.sql(f"SELECT * FROM t {where(condition)}")
+        frame = context.sql("SELECT * FROM t " + re.sub(r"\]\.(\w+)", r"]['\1']", where(condition)))
         return pyarrow.Table.from_batches(frame.collect(), frame.schema())
 
 

@@ -36,6 +36,10 @@ def rows_at(member: Member, table: str, name: str = "n") -> list[typing.Any]:
         return reader.submit(read_column, member.environment, f"http://127.0.0.1:{member.engines}", table, name).result(60)
 
 
+def by_sql(member: Member, sql: str, status: int = 200) -> typing.Any:
+    return member.ask("/v1/query", status, "POST", sql.encode(), Accept="application/json")
+
+
 def journal(member: Member) -> dict[str, bytes]:
     return {name: body for name, body in member.way.minio.objects().items() if "/_journal/" in name or "/_logs/" in name}
 
@@ -59,6 +63,7 @@ def expect_filled(member: Member) -> None:
     assert member.post("orders", b'{"n":3}', Idempotency_Key="third")["first"] == 3
     assert send(member, "orders", 4)["first"] == 4
     assert [repr(value) for value in column(member, "default.orders", "n")] == ["1.0", "2.0", "3.0", "4.0"]
+    assert by_sql(member, "SELECT list(n ORDER BY _record) AS n FROM orders") == [{"n": [1, 2, 3, 4]}]
     shown = member.ask("/v1/streams/orders")
     assert {one["name"]: one["position"] for one in shown["consumers"] if one["name"] != "sealer"} == {"mailer": 2, "kafka.g": 1}
     assert shown["keep"] == ["30d"] and troubles(member) == []
@@ -185,7 +190,7 @@ def test_a_standby_passes_everything_on_and_a_rolling_update_fails_no_request(me
     assert second.role() == "standby" and "loghold_standby 1" in second.ask("/metrics") and "--expire 30d" in second.said()
     producer = Producer({"bootstrap.servers": f"127.0.0.1:{second.kafka}"})
     producer.produce("a", b'{"n":0}')
-    assert producer.flush(20) == 0 and rows_at(second, "default.a") == [0]
+    assert producer.flush(20) == 0 and rows_at(second, "default.a") == [0] and by_sql(second, "SELECT n FROM a") == [{"n": 0}]
     acknowledged, ending = [0], threading.Event()
 
     def keep_sending() -> None:
@@ -294,6 +299,7 @@ def test_any_daemon_serves_the_fresh_tables_of_another_namespace_or_says_why_not
     for count in (1, 2):
         send(second, "orders", count)
         assert rows_at(first, "us.orders") == list(range(1, count + 1))
+    assert f"ask it at 127.0.0.1:{second.address.rpartition(':')[2]}" in by_sql(first, "FROM us.orders", 400)["hint"]
     second.kill()
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", first.engines)) as catalog:
         catalog.request("GET", "/v1/namespaces/us/tables/orders")

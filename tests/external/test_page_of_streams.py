@@ -94,7 +94,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
 
     page.get_by_role("link", name="orders").click()
     idle.post("orders", json.dumps({"n": MARKUP, MARKUP: MARKUP, "user": {"id": 2**63 - 1}}).encode())
-    newest = row_with(page, "#rows", {"_record": "5001"})
+    newest = row_with(page, "#rows", {"_record": "5001", "user.id": str(2**63 - 1)})
     assert (newest["n"], newest["user.id"], json.loads(newest["_rest"])["n"]) == ("null", str(2**63 - 1), MARKUP) and MARKUP in newest.values()
     row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""})
     row_with(page, "#consumers", {"Still to read": "1,001 records"})

@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import statistics
 import sys
 import time
@@ -19,6 +20,7 @@ import pytest
 
 from hold import until
 from stream_daemon import ADDRESS, Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from test_catalog import Weather
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "packaging/python"))
 import loghold
@@ -205,6 +207,22 @@ def test_an_engine_ends_at_the_deadline_when_its_client_leaves_and_with_its_daem
     until(lambda: not os.path.exists(f"/proc/{engine}/fd/0"), "the engine is gone")
 
 
+def test_clients_that_do_not_read_count_against_the_budget(idle: Daemon) -> None:
+    idle.serve("--memory", "256MiB")
+
+    def reserved() -> int:
+        return int(idle.open("/metrics").read().decode().partition('loghold_memory_reserved_bytes{use="answers"} ')[2].split()[0])
+
+    with socket.socket() as idler:
+        idler.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+        idler.connect(("127.0.0.1", 9700))
+        sql = "SELECT repeat('x', 5000000)"
+        idler.sendall(f"POST /v1/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(sql)}\r\n\r\n{sql}".encode())
+        assert idler.recv(12) == b"HTTP/1.1 200"
+        assert rows("SELECT 1 AS n") == [{"n": 1}] and reserved() > 5_000_000
+    until(lambda: reserved() == 0, "the memory is free")
+
+
 def test_an_answer_that_breaks_off_never_looks_complete(daemon: Daemon) -> None:
     readers = {
         "*/*": lambda body: list(map(json.loads, body.splitlines())),
@@ -222,6 +240,16 @@ def test_an_answer_that_breaks_off_never_looks_complete(daemon: Daemon) -> None:
         assert "incomplete: " in (said := daemon.run("query", "-o", form, BREAKING, code=4).stderr) and "zero" in said
     with pytest.raises(loghold.Problem, match="incomplete: .*zero"):
         loghold.Client().query(BREAKING)
+
+
+def test_the_tables_of_a_plan_have_their_sealed_and_unsealed_rows(idle: Daemon) -> None:
+    weather = Weather(idle.binary, idle.place)
+    weather.append(90)
+    weather.seal()
+    weather.append(10)
+    idle.serve("--plan", weather.plan, "--log", idle.place / "log")
+    assert {"name": "weather.readings"} in rows("SHOW TABLES")
+    assert rows("SELECT count(*) AS n, sum(readings.value) AS total FROM weather.readings WHERE transid > 30") == [{"n": 70, "total": 4585}]
 
 
 def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:

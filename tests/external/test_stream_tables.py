@@ -238,7 +238,7 @@ def test_a_filter_on_a_widened_column_finds_the_rows_of_every_file(streams: Stre
 def test_connected_engines_follow_tables_that_appear_grow_and_are_made_again(streams: Streams) -> None:
     def expect_no_table(name: str) -> None:
         for engine in ENGINES:
-            with pytest.raises(Refused, match="(?i)does not exist|NoSuchTable|UNKNOWN_TABLE"):
+            with pytest.raises(Refused, match="(?i)does not exist|NoSuchTable|UNKNOWN_TABLE|Error 404"):
                 streams.rows(engine, name)
 
     name = "Shop.EU-orders"

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
 
 use crate::reports::query::{BROKEN_OFF, FORMATS, media_type};
-use crate::server::held::within;
+use crate::server::held::{holding, within};
 use crate::server::http::call::Call;
 use crate::server::http::headers::accepted;
 use crate::server::http::intake::unpacked;
@@ -57,12 +57,15 @@ pub(super) async fn answer(
         },
         Vec::new(),
     );
-    while first.len() < HELD_BYTES {
-        match next(&mut pieces).await? {
-            Some(piece) => first.extend_from_slice(&piece),
-            None => return Ok(text(kind, within(&daemon.budget.answers, first.into())?)),
+    let first = loop {
+        let Some(piece) = next(&mut pieces).await? else {
+            return Ok(text(kind, within(&daemon.budget.answers, first.into())?));
+        };
+        first.extend_from_slice(&piece);
+        if first.len() >= HELD_BYTES {
+            break holding(first.into(), piece);
         }
-    }
+    };
     let rest = stream::unfold(Some(pieces), move |pieces| async move {
         let Some(mut pieces) = pieces else {
             tokio::time::sleep(FLUSH).await;
@@ -73,7 +76,7 @@ pub(super) async fn answer(
             Err(fault) => Some((Ok(last_words(format, &fault)), None)),
         }
     });
-    Ok(streamed(kind, Body::from_stream(stream::iter([Ok(Bytes::from(first))]).chain(rest))))
+    Ok(streamed(kind, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
 async fn next(pieces: &mut Receiver<Piece>) -> Piece {

@@ -3,7 +3,9 @@
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
+use std::sync::Arc;
 
+use budget::Share;
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use query_wire::{Ask, COMMAND, Cause, Fault, FromEngine, Lengths, PIECE_BYTES_MAX, Query, ToEngine, frame};
@@ -12,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
 
+use crate::server::held::holding;
 use crate::server::query::tables::Tables;
 
 /// How many questions of an engine are answered at a time.
@@ -20,7 +23,14 @@ pub(super) const ASKS_MAX: usize = 6;
 /// How much is kept of what the engine says when it dies.
 const LAST_WORDS_BYTES: u64 = 4096;
 
-type Pieces = mpsc::Sender<Result<Option<Bytes>, Fault>>;
+/// A piece of an answer. The last one is `Ok(None)` or a fault.
+pub(in crate::server) type Piece = Result<Option<Bytes>, Fault>;
+
+/// Where an answer goes. Each piece keeps the query's memory, so a client that does not read is held to account.
+pub(super) struct Pieces<'s> {
+    pub(super) sender: &'s mpsc::Sender<Piece>,
+    pub(super) memory: Arc<Share>,
+}
 
 #[derive(Debug)]
 pub(super) struct Child {
@@ -60,7 +70,7 @@ impl Child {
         &mut self,
         query: Query,
         tables: &Tables,
-        pieces: &Pieces,
+        pieces: &Pieces<'_>,
     ) -> Result<(), Fault> {
         let Child { input, output, errors, process } = self;
         let mut said = Vec::new();
@@ -112,7 +122,7 @@ async fn converse(
     (input, output): (&Mutex<ChildStdin>, &mut ChildStdout),
     query: Query,
     tables: &Tables,
-    pieces: &Pieces,
+    pieces: &Pieces<'_>,
 ) -> io::Result<Option<Fault>> {
     send(input, &ToEngine::Query(query), &[]).await?;
     let mut end = None;
@@ -132,7 +142,7 @@ async fn converse(
 /// Passes on pieces until a question comes, or the end.
 async fn next_ask(
     output: &mut ChildStdout,
-    pieces: &Pieces,
+    pieces: &Pieces<'_>,
     end: &mut Option<Fault>,
 ) -> io::Result<Option<(u64, Ask)>> {
     loop {
@@ -145,7 +155,11 @@ async fn next_ask(
         let mut bytes = Bytes::from(both);
         match serde_json::from_slice(&bytes.split_to(message))? {
             FromEngine::Ask(number, ask) => return Ok(Some((number, ask))),
-            FromEngine::Piece => pieces.send(Ok(Some(bytes))).await.map_err(|_| io::ErrorKind::BrokenPipe)?,
+            FromEngine::Piece => pieces
+                .sender
+                .send(Ok(Some(holding(bytes, Arc::clone(&pieces.memory)))))
+                .await
+                .map_err(|_| io::ErrorKind::BrokenPipe)?,
             FromEngine::End(fault) => {
                 *end = fault;
                 return Ok(None);

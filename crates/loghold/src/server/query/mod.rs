@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use budget::{Room, Share};
-use bytes::Bytes;
 use host::locked;
 use quantity::{show_bytes, show_duration};
 use query_wire::{Cause, Fault, PIECE_BYTES_MAX, Query};
@@ -15,7 +14,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::server::chosen::QueryLimits;
-use crate::server::query::child::{ASKS_MAX, Child};
+pub(super) use crate::server::query::child::Piece;
+use crate::server::query::child::{ASKS_MAX, Child, Pieces};
 pub(super) use crate::server::query::tables::Tables;
 
 /// How many queries may wait for their turn, and for how long.
@@ -27,9 +27,6 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// The memory of the daemon that one query takes: the pieces that are read for it, and those on the way to its client.
 const SHARE_BYTES: usize = (ASKS_MAX + 6) * PIECE_BYTES_MAX;
-
-/// A piece of an answer. The last one is `Ok(None)` or a fault.
-pub(super) type Piece = Result<Option<Bytes>, Fault>;
 
 #[derive(Debug)]
 pub(super) struct Queries {
@@ -78,7 +75,7 @@ impl Queries {
         receiver
     }
 
-    async fn run(&self, query: Query, tables: &Tables, pieces: &mpsc::Sender<Piece>) -> Result<(), Fault> {
+    async fn run(&self, query: Query, tables: &Tables, sender: &mpsc::Sender<Piece>) -> Result<(), Fault> {
         let QueryLimits { at_once, memory, time } = self.limits;
         if at_once == 0 || !cfg!(feature = "engine") {
             let why =
@@ -98,6 +95,7 @@ impl Queries {
             .grow(&mut share, SHARE_BYTES)
             .await
             .map_err(|busy| Fault::new(Cause::Busy, busy.to_string()))?;
+        let pieces = Pieces { sender, memory: Arc::new(share) };
         let mut child = self.idle_child().map_or_else(|| Child::start(memory), Ok)?;
         let too_long = |_| {
             Fault::new(
@@ -106,7 +104,7 @@ impl Queries {
             )
             .hint("ask for fewer rows, or give the daemon a longer --query-time")
         };
-        let end = timeout(time, child.answer(query, tables, pieces)).await.map_err(too_long)?;
+        let end = timeout(time, child.answer(query, tables, &pieces)).await.map_err(too_long)?;
         if child.is_ready()
             && end.as_ref().err().is_none_or(|fault| matches!(fault.cause, Cause::Query | Cause::NoTable))
         {
