@@ -35,7 +35,10 @@ def meaning(record: bytes) -> Any:
         return dict(pairs) if len(dict(pairs)) == len(pairs) else refuse(pairs)
 
     try:
-        return json.loads(record.decode(), parse_int=number, parse_float=number, parse_constant=refuse, object_pairs_hook=check)
+        value = json.loads(record.decode(), parse_int=number, parse_float=number, parse_constant=refuse, object_pairs_hook=check)
+        # Half of a surrogate pair cannot be encoded.
+        json.dumps(value, ensure_ascii=False, default=str).encode()
+        return value
     except ValueError:
         return record
 
@@ -84,6 +87,8 @@ def restore(column: Column | None, cell: Any, notes: list[Any]) -> Any:
             return restore_object(column, cell or {}, notes)
         if column.type == "list" and cell:
             return [restore(column.children.get(ITEMS), item, at(notes, str(index))) for index, item in enumerate(cell)]
+    if column and column.type in ("time", "local_time") and cell is not None and notes and isinstance(notes[0], str) and len(notes[0]) <= 3:
+        return spell(cell if cell.tzinfo else cell.replace(tzinfo=datetime.UTC), column.model, notes[0])
     if notes:
         return notes[0]
     # Some engines show a missing list as an empty one. A list that was sent empty has a note.
@@ -120,13 +125,14 @@ def plain(column: Column, cell: Any) -> Any:
             return number(cell)
 
 
-def spell(time: datetime.datetime, model: Any) -> Any:
+def spell(time: datetime.datetime, model: Any, finer: str = "") -> Any:
+    """`finer` has the digits after the microseconds."""
     if isinstance(model, tuple):
-        micros = decimal.Decimal((time - EPOCH) // datetime.timedelta(microseconds=1))
+        micros = decimal.Decimal(f"{(time - EPOCH) // datetime.timedelta(microseconds=1)}.{finer}")
         # Counts of seconds in this century have ten digits, and each finer unit has three more.
         return number(micros.scaleb((model[0].adjusted() - 9) // 3 * 3 - 6))
     parts = SPELLING.fullmatch(model)
     assert parts, model
     local = time.astimezone(datetime.datetime.fromisoformat(model).tzinfo or datetime.UTC)
-    fraction = f".{local:%f}000"[: len(parts["fraction"] or "")]
+    fraction = f".{local:%f}{finer}" if finer else f".{local:%f}000"[: len(parts["fraction"] or "")]
     return f"{local:%Y-%m-%d}{parts['separator']}{local:%H:%M:%S}{fraction}{parts['zone']}"

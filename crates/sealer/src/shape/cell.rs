@@ -2,22 +2,23 @@
 
 use std::borrow::Cow;
 
-use crate::shape::document::text_of;
+use crate::shape::document::{quoted, text_of};
 use crate::shape::kind::{DIGITS_MAX, Kind};
 use crate::shape::names::{is_data, names_id, names_time};
 use crate::shape::number::{Number, WHOLE_IN_DOUBLE_MAX};
 use crate::shape::time::{Form, MICROS_IN_DAY, Time};
-use crate::shape::tree::{DEPTH_MAX, FIELDS_MAX, Node};
+use crate::shape::time_pattern;
+use crate::shape::tree::{DEPTH_MAX, Node};
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
 /// Returns the type that a first value chooses, and whether the column has a twin. `key` is the last key of its
-/// path, which has `depth` steps.
-pub(super) fn first_kind(key: &str, depth: usize, value: &Json<'_>) -> (Kind, bool) {
+/// path, which has `depth` steps. An object may have `fields_max` keys.
+pub(super) fn first_kind(key: &str, (depth, fields_max): (usize, usize), value: &Json<'_>) -> (Kind, bool) {
     let kind = match (value, Time::of(value).map(|time| time.form)) {
         (Json::Unbuilt(_), _) => Kind::Json,
         (Json::Map(_) | Json::List(_), _) if depth >= DEPTH_MAX => Kind::Json,
-        (Json::Map(all), _) if all.len() > FIELDS_MAX || all.iter().any(|(key, _)| is_data(key)) => {
+        (Json::Map(all), _) if all.len() > fields_max || all.iter().any(|(key, _)| is_data(key)) => {
             Kind::Json
         }
         (Json::Map(_), _) => Kind::Struct,
@@ -65,7 +66,8 @@ impl Node {
             (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
                 .filter(|time| self.is_pinned || self.shows(time))
-                .map(|time| self.time_cell(&time)),
+                .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
+                .map(|time| self.time_cell(&time, value)),
             (Kind::Long | Kind::Double | Kind::Decimal(..), _) => {
                 let (cell, is_exact) = self.number_cell(Number::of(value)?, record)?;
                 Some((cell, is_exact && !matches!(value, Json::Text(_))))
@@ -83,12 +85,26 @@ impl Node {
         }
     }
 
-    fn time_cell(&mut self, time: &Time<'_>) -> (Cell<'static>, bool) {
+    fn time_cell(&mut self, time: &Time<'_>, value: &Json<'_>) -> (Cell<'static>, bool) {
         if self.kind == Kind::Date {
             return (Cell::Whole(time.micros.div_euclid(MICROS_IN_DAY).into()), time.form == Form::Day);
         }
         let form = self.form.get_or_insert_with(|| time.form.owned());
-        (Cell::Whole(time.micros.into()), time.is_whole && time.form == *form)
+        let is_exact = match form {
+            Form::Pattern { .. } | Form::Quoted(_) => {
+                value.text().is_some_and(|text| form.write(time.micros) == Some(quoted(text)))
+            }
+            _ => time.is_whole && time.form == *form,
+        };
+        (Cell::Whole(time.micros.into()), is_exact)
+    }
+
+    /// Returns the cell of a time and its digits after the microseconds, if they are all that the cell does not show.
+    pub(super) fn finer<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
+        let form = self.form.as_ref().filter(|_| matches!(self.kind, Kind::Time | Kind::LocalTime))?;
+        let time = Time::of(value).filter(|time| self.is_pinned || self.shows(time))?;
+        let is_exact = time.is_whole && time.form == *form;
+        Some((time.micros, time.finer_digits(value, form).filter(|_| !is_exact)?))
     }
 
     #[inline]
@@ -112,16 +128,26 @@ impl Node {
     pub(super) fn count_misfit(&mut self, value: &Json<'_>, record: u64) {
         let is_numeric = matches!(self.kind, Kind::Long | Kind::Decimal(..));
         let scale = if let Kind::Decimal(_, scale) = self.kind { scale } else { 0 };
-        let mend = match Number::of(value).filter(|_| is_numeric) {
+        let is_time = || Time::of(value).is_some() || value.text().and_then(time_pattern::read).is_some();
+        // Its first value was a number, such as a duration, that only looked like a time.
+        let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
+        let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
             _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
-            _ if matches!(self.kind, Kind::Date | Kind::LocalTime) && Time::of(value).is_some() => Kind::Time,
+            _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
+            Some(number) if is_count => {
+                let is_long = number.units(DIGITS_MAX, 0).is_some_and(|whole| i64::try_from(whole).is_ok());
+                if is_long { Kind::Long } else { number.double().map_or(Kind::Text, |_| Kind::Double) }
+            }
             Some(number) if number.units(DIGITS_MAX, scale).is_some() => Kind::Decimal(DIGITS_MAX, scale),
             Some(number) if number.units(DIGITS_MAX, 9).is_some() => Kind::Decimal(DIGITS_MAX, 9),
             _ => Kind::Text,
         };
         self.tally.misfits.add(record);
-        self.tally.mend =
-            Some(if self.tally.mend.is_none_or(|known| known == mend) { mend } else { Kind::Text });
+        self.tally.mend = Some(match (self.tally.mend.unwrap_or(mend), mend) {
+            (known, _) if known == mend => mend,
+            (Kind::Long | Kind::Double, Kind::Long | Kind::Double) => Kind::Double,
+            _ => Kind::Text,
+        });
     }
 }

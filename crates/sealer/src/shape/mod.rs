@@ -9,6 +9,7 @@ mod bounds;
 mod cell;
 mod document;
 mod kind;
+mod lines;
 mod names;
 mod number;
 mod pins;
@@ -20,6 +21,7 @@ mod sent;
 #[cfg(test)]
 mod tests;
 mod time;
+mod time_pattern;
 mod tree;
 mod unused_pins;
 

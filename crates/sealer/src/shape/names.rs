@@ -21,6 +21,9 @@ const TAKEN_AT_TOP: [&str; 17] = [
     "_last_updated_sequence_number",
 ];
 
+/// The key under which a line of text gets its cell.
+pub(super) const TEXT: &str = "_text";
+
 const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
 
 /// Returns whether a key is a value, such as an id, a day or a path, and not a name.
@@ -29,6 +32,11 @@ pub(super) fn is_data(key: &str) -> bool {
         || key.starts_with(|first: char| first.is_ascii_digit())
         || key.contains('/')
         || key.bytes().filter(u8::is_ascii_digit).count() > 4
+}
+
+/// Returns whether the objects under a key have keys that their users choose, such as `app` and `app.kubernetes.io/name`.
+pub(super) fn names_labels(key: &str) -> bool {
+    matches!(words(key).last().map(String::as_str), Some("labels" | "annotations"))
 }
 
 /// Returns the name of a key's column as long as no other has it. SQL needs no quotes for it.

@@ -1,11 +1,11 @@
 //! What a shape tells its user: the columns with their misfits, and sentences about what has no column.
 
-use quantity::counted;
+use quantity::{counted, shell_word};
 
 use crate::shape::kind::Kind;
 use crate::shape::names::plain_name;
 use crate::shape::pins::{ITEMS, path_text};
-use crate::shape::tree::{Count, FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
+use crate::shape::tree::{Count, FIELDS_MAX, Node, Shape};
 
 /// A column of a table that shapes itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,48 +61,91 @@ impl Shape {
     /// Returns how many values are in no column, but in `_rest` or `_raw`.
     pub fn misfits(&self) -> u64 {
         fn below(node: &Node) -> u64 {
-            node.tally.misfits.times + node.tally.refused.times + node.fields.iter().map(below).sum::<u64>()
+            node.tally.misfits.times
+                + node.tally.without_column()
+                + node.fields.iter().map(below).sum::<u64>()
         }
         self.unread.times + self.framed.times + below(&self.root)
     }
 
-    /// Returns a sentence for each kind of records and keys that have no column, and for each pin without one.
+    /// Returns a sentence for each kind of records and keys that have no column, and one about the pins without one.
     pub fn notes(&self) -> Vec<String> {
-        let said = |count: Count, noun, what: &str| {
-            count
-                .first
-                .map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
-        };
-        let leaves = self.root.leaves();
-        let refused = |path: &str, node: &Node| {
-            let is_at_top = path.is_empty();
-            let limit = if leaves >= LEAVES_MAX || (!is_at_top && leaves >= NESTED_LEAVES_MAX) {
-                format!(", or the table has too many columns ({leaves})")
-            } else if !is_at_top && node.fields.len() >= FIELDS_MAX {
-                format!(", or the object has over {FIELDS_MAX} keys")
-            } else {
-                String::new()
-            };
-            let place = if is_at_top { "at the top".to_owned() } else { format!("of {path}") };
-            let what =
-                format!("{place} went into _rest, because the key looks like an id, a day or a path{limit}");
-            said(node.tally.refused, "value", &what)
-        };
-        let mut notes = Vec::new();
-        notes.extend(said(self.unread, "record", "could not be read as JSON, and went into _raw"));
+        self.notes_on("NAME")
+    }
+
+    /// Like [`Shape::notes`], with the name of a stream in the commands that they advise.
+    pub fn notes_on(&self, stream: &str) -> Vec<String> {
+        let unread = "could not be read as JSON, and went into _raw";
+        let repaired = "had bytes that are no character, which show as U+FFFD and stay in _raw";
         let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of plain JSON";
-        notes.extend(said(self.framed, "value", framed));
-        notes.extend(said(self.root.tally.misfits, "record", "had no object, and went into _rest"));
-        notes.extend(refused("", &self.root));
-        let mut unused: Vec<_> = self.pins.iter().collect();
+        let records = [
+            said(self.unread, "record", unread),
+            said(self.repaired, "record", repaired),
+            said(self.framed, "value", framed),
+            said(self.root.tally.misfits, "record", "had no object, and went into _rest"),
+        ];
+        let mut notes: Vec<String> = records.into_iter().flatten().collect();
+        let (mut unused, leaves): (Vec<_>, _) = (self.pins.iter().collect(), self.root.leaves());
+        notes.extend(self.notes_on_keys((stream, ""), &self.root, leaves));
         visit(&self.root, &mut Vec::new(), &mut |way, node| {
             let keys = || way.iter().map(|node| node.key.as_str());
-            notes.extend(refused(&path_text(keys()), node));
+            if node.tally.without_column() > 0 {
+                notes.extend(self.notes_on_keys((stream, &path_text(keys())), node, leaves));
+            }
             unused.retain(|pin| !keys().eq(&pin.path));
         });
-        notes.extend(unused.iter().map(|pin| format!("the pin of {pin} has no value yet")));
+        match &unused.iter().map(ToString::to_string).collect::<Vec<_>>()[..] {
+            [] => {}
+            [pin] => notes.push(format!("the pin of {pin} has no value yet")),
+            pins => notes.push(format!("these pins have no value yet: {}", pins.join(", "))),
+        }
         notes
     }
+
+    /// Says why keys of a struct have no column, and which pin mends that.
+    fn notes_on_keys(
+        &self,
+        (stream, path): (&str, &str),
+        node: &Node,
+        leaves: usize,
+    ) -> impl Iterator<Item = String> {
+        let is_in_doubt = node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
+        let crowded = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
+            format!("the object has over {FIELDS_MAX} keys")
+        } else if is_in_doubt {
+            "the object or the table was full".to_owned()
+        } else {
+            format!("the table has too many columns ({leaves})")
+        };
+        let other_cause = if is_in_doubt { format!(", or {crowded}") } else { String::new() };
+        let refused = format!("the key looks like an id, a day or a path{other_cause}");
+        // A word that begins with a dash would be taken for an option.
+        let pin = format!(
+            "loghold stream pin {}{}",
+            if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" },
+            shell_word(stream)
+        );
+        let (place, mend) = if path.is_empty() {
+            ("at the top".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
+        } else {
+            (
+                format!("of {path}"),
+                format!("to have all its keys in one column: {pin} {} json", shell_word(path)),
+            )
+        };
+        [(node.tally.refused, refused), (node.tally.crowded, crowded)].into_iter().filter_map(
+            move |(count, cause)| {
+                Some(format!(
+                    "{}; {mend}",
+                    said(count, "value", &format!("{place} went into _rest, because {cause}"))?
+                ))
+            },
+        )
+    }
+}
+
+fn said(count: Count, noun: &str, what: &str) -> Option<String> {
+    count.first.map(|first| format!("{} {what}; the first is in record {first}", counted(count.times, noun)))
 }
 
 /// Calls a function with each column below this one, and the columns that lead to it, itself included.

@@ -1,5 +1,7 @@
 //! `Rows`: makes exactly one row of each record, and lets the shape grow by it.
 
+mod compact;
+mod fold;
 mod usual;
 
 use std::borrow::Cow;
@@ -12,16 +14,14 @@ use rtrans::{RecordRef, TypeNo};
 
 use crate::shape::arrays::converted;
 use crate::shape::bounds::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, leave_out_long_lists};
-use crate::shape::cell::first_kind;
-use crate::shape::document::{is_void, parse, text_of};
-use crate::shape::kind::Kind;
-use crate::shape::names::{is_data, new_name};
-use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::document::{parse, text_of};
+use crate::shape::lines::{as_text, is_meant_as_json, repaired};
+use crate::shape::rows::fold::{Fold, Notes};
 use crate::shape::rows::usual::{Quoted, Usual};
 use crate::shape::schema::View;
 use crate::shape::sent;
 use crate::shape::time::LastDay;
-use crate::shape::tree::{FIELDS_MAX, LEAVES_MAX, NESTED_LEAVES_MAX, Node, Shape};
+use crate::shape::tree::{LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
 use crate::values::envelope::Envelope;
 use crate::values::json::{Bounds, Json};
@@ -78,33 +78,8 @@ struct Slot {
     key: Quoted,
     serial: u64,
     day: LastDay,
-}
-
-/// What all columns share while a record is split.
-struct Fold<'s> {
-    record: u64,
-    has_rule_2: bool,
-    pins: &'s [Pin],
-    last_id: &'s mut u32,
-    changes: &'s mut u32,
-    leaves: &'s mut usize,
-    objects_left: usize,
-    items: &'s mut usize,
-    objects: &'s mut usize,
-}
-
-/// The steps that lead to a value, the last one first.
-#[derive(Clone, Copy)]
-struct Path<'p> {
-    step: &'p str,
-    above: Option<&'p Path<'p>>,
-}
-
-/// The parts of a value for `_rest` and for `_exact`. The items of a list are there by their places.
-#[derive(Default)]
-struct Notes<'a> {
-    rest: Option<Json<'a>>,
-    exact: Option<Json<'a>>,
+    /// For a column of JSON: its last object or list in a usual record, and whether that has a real value.
+    last_json: (String, bool),
 }
 
 impl Rows {
@@ -130,6 +105,7 @@ impl Rows {
         let usual = value.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
         // A record that may pass a bound goes the general way.
         self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
+        self.usual.has_rule_2 = self.shape.rule_for(record.id.get()) >= 2;
         let is_usual =
             usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
         if !is_usual {
@@ -156,17 +132,19 @@ impl Rows {
 
     /// The general way, for any value of a record.
     fn add_any(&mut self, id: u64, value: Option<&[u8]>, has_envelope: bool) {
-        let is_bounded = self.shape.rule_for(id) >= 2;
-        let mut parsed =
-            value.and_then(|value| parse(value, if is_bounded { VALUES_MAX } else { Bounds::NONE }));
-        if let Some((record, _)) = parsed.as_mut().filter(|_| is_bounded) {
+        let has_rule_2 = self.shape.rule_for(id) >= 2;
+        let bounds = if has_rule_2 { VALUES_MAX } else { Bounds::NONE };
+        let parsed = value.and_then(|value| parse(value, bounds));
+        let mended = value.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
+        let mut parsed = parsed.or_else(|| Some((parse(mended.as_ref()?, bounds)?.0, true)));
+        if let Some((record, _)) = parsed.as_mut().filter(|_| has_rule_2) {
             leave_out_long_lists(&self.shape.root, record);
         }
-        let Shape { changes, last_id, pins, unread, framed, root, .. } = &mut self.shape;
+        let Shape { changes, last_id, pins, unread, repaired, framed, root, .. } = &mut self.shape;
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
         let mut fold = Fold {
             record: id,
-            has_rule_2: is_bounded,
+            has_rule_2,
             pins,
             last_id,
             changes,
@@ -175,22 +153,38 @@ impl Rows {
             items,
             objects,
         };
+        let line = || value.filter(|_| has_rule_2).and_then(as_text);
+        let mut is_repaired = parsed.is_some() && mended.is_some();
         let (notes, is_odd) = match parsed {
             Some((Json::Map(all), is_odd)) => {
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd)
             }
             Some((other, is_odd)) => {
-                root.tally.misfits.add(id);
+                // A line such as `404` is JSON only by chance.
+                let line = if matches!(other, Json::List(_) | Json::Unbuilt(_)) { None } else { line() };
+                if !line.is_some_and(|line| fold.line((root, &mut self.root), self.len, &line)) {
+                    root.tally.misfits.add(id);
+                }
                 (Notes { rest: Some(other), exact: None }, is_odd)
             }
             None if value.is_none() => (Notes::default(), false),
+            // The frame is a zero byte, and then the id of the schema in four bytes.
+            None if has_envelope && matches!(value, Some([0, _, _, _, _, ..])) => {
+                framed.add(id);
+                (Notes::default(), true)
+            }
             None => {
-                // The frame is a zero byte, and then the id of the schema in four bytes.
-                let is_framed = has_envelope && matches!(value, Some([0, _, _, _, _, ..]));
-                if is_framed { framed } else { unread }.add(id);
+                let line = line().filter(|line| fold.line((root, &mut self.root), self.len, line));
+                is_repaired = matches!(line, Some(Cow::Owned(_)));
+                if line.is_none_or(|line| is_meant_as_json(&line)) {
+                    unread.add(id);
+                }
                 (Notes::default(), true)
             }
         };
+        if is_repaired {
+            repaired.add(id);
+        }
         let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
         let raw = value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value)));
         for (column, cell) in
@@ -269,188 +263,6 @@ impl Rows {
         columns.extend(self.root.take_fields(root, &root.own_fields(View::File), self.len)?);
         (self.len, self.bytes, self.items, self.objects) = (0, 0, 0, 0);
         RecordBatch::try_new(self.shape.file_schema(), columns)
-    }
-}
-
-impl Fold<'_> {
-    /// Puts a value into a column's cell number `at`, and returns what that does not show.
-    #[inline]
-    fn split<'a>(
-        &mut self,
-        (node, slot): Column<'_>,
-        at: usize,
-        path: &Path<'_>,
-        value: Json<'a>,
-    ) -> Notes<'a> {
-        if is_void(&value) && (node.kind != Kind::Json || value == Json::Null) {
-            if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
-                slot.put(at, Cell::Whole(0));
-            }
-            return Notes { rest: None, exact: Some(value) };
-        }
-        let value = match (node.kind, value) {
-            (Kind::Struct, Json::Map(entries)) => {
-                slot.put(at, Cell::Whole(0));
-                return self.object((node, slot), at, Some(path), entries);
-            }
-            (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
-                self.objects_left -= objects_in(&items);
-                return self.list((node, slot), at, path, items);
-            }
-            (_, value) => value,
-        };
-        let kind = (node.kind, node.has_twin);
-        let cell = node.cell(&value, self.record);
-        if (node.kind, node.has_twin) != kind {
-            *self.changes += 1;
-        }
-        if node.kind != kind.0 {
-            slot.cells.widen();
-        }
-        let Some((cell, is_exact)) = cell else {
-            node.count_misfit(&value, self.record);
-            return Notes { rest: Some(value), exact: None };
-        };
-        slot.put(at, cell);
-        node.tally.conversions += u64::from(!is_exact);
-        Notes { rest: None, exact: (!is_exact).then_some(value) }
-    }
-
-    fn object<'a>(
-        &mut self,
-        (node, slot): Column<'_>,
-        at: usize,
-        above: Option<&Path<'_>>,
-        entries: Vec<(Cow<'a, str>, Json<'a>)>,
-    ) -> Notes<'a> {
-        let (mut notes, mut expected) = (Notes::default(), 0);
-        for (key, value) in entries {
-            // Most records have their keys in the order of the first.
-            let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
-            let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
-            expected = place.map_or(expected, |place| place + 1);
-            let own = self.field((node, slot), (place, at), &Path { step: &key, above }, value);
-            notes.add(own, || key.clone());
-        }
-        notes
-    }
-
-    fn list<'a>(
-        &mut self,
-        (node, slot): Column<'_>,
-        at: usize,
-        above: &Path<'_>,
-        items: Vec<Json<'a>>,
-    ) -> Notes<'a> {
-        let (mut notes, path, start) =
-            (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
-        slot.put(at, Cell::Whole(items.len() as i128));
-        slot.items += items.len();
-        *self.items += items.len();
-        for (number, item) in items.into_iter().enumerate() {
-            let place = (!node.fields.is_empty()).then_some(0);
-            let own = self.field((node, slot), (place, start + number), &path, item);
-            notes.add(own, || number.to_string().into());
-        }
-        // Every item takes room in all columns of a struct, whatever it is.
-        if node.fields.first().is_some_and(|element| element.kind == Kind::Struct) {
-            *self.objects += slot.items - start;
-        }
-        notes
-    }
-
-    /// Splits a value of a struct or a list. `place` is that of its column, if there is one yet.
-    #[inline]
-    fn field<'a>(
-        &mut self,
-        (node, slot): Column<'_>,
-        (place, at): (Option<usize>, usize),
-        path: &Path<'_>,
-        value: Json<'a>,
-    ) -> Notes<'a> {
-        if place.is_none() && is_void(&value) {
-            return Notes { rest: None, exact: Some(value) };
-        }
-        let place = place.or_else(|| self.new_column((node, slot), path, &value));
-        if let Some(field) =
-            place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
-        {
-            return self.split(field, at, path, value);
-        }
-        node.tally.refused.add(self.record);
-        Notes { rest: Some(value), exact: None }
-    }
-
-    /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
-    /// no column lacks some of its values.
-    #[cold]
-    fn new_column(&mut self, (parent, slot): Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
-        let (is_at_top, is_crowded) = (path.above.is_none(), *self.leaves >= NESTED_LEAVES_MAX);
-        let pin = self.pins.iter().find(|pin| pin.path.iter().rev().map(String::as_str).eq(path.steps()));
-        let is_full = if is_at_top {
-            *self.leaves >= LEAVES_MAX
-        } else {
-            // Parquet has no struct without a field.
-            (is_crowded || parent.fields.len() >= FIELDS_MAX) && !parent.fields.is_empty()
-        };
-        if parent.kind == Kind::Struct && pin.is_none() && (is_full || is_data(path.step)) {
-            return None;
-        }
-        let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
-        let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
-        let (kind, has_twin) = match (pin, first_kind(key, path.steps().count(), value)) {
-            (Some(pin), _) => (pin.kind, false),
-            (None, (kind, _)) if kind.is_nested() && (is_long || (is_crowded && is_at_top)) => {
-                (Kind::Json, false)
-            }
-            (None, chosen) => chosen,
-        };
-        *self.last_id += 2;
-        *self.changes += 1;
-        *self.leaves += usize::from(!kind.is_nested());
-        let others = parent.fields.iter().map(|field| field.name.as_str());
-        let name = if parent.kind == Kind::List {
-            "element".to_owned()
-        } else {
-            new_name(path.step, others, is_at_top, self.has_rule_2)
-        };
-        slot.places.insert(path.step.to_owned(), parent.fields.len());
-        slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
-        parent.fields.push(Node {
-            has_twin,
-            is_pinned: pin.is_some(),
-            ..Node::new(*self.last_id, (path.step, name), kind, self.record)
-        });
-        Some(parent.fields.len() - 1)
-    }
-}
-
-type Column<'c> = (&'c mut Node, &'c mut Slot);
-
-/// Returns how many items of a list may take room in many columns.
-fn objects_in(items: &[Json<'_>]) -> usize {
-    if items.iter().any(|item| matches!(item, Json::Map(_))) { items.len() } else { 0 }
-}
-
-impl Path<'_> {
-    fn steps(&self) -> impl Iterator<Item = &str> {
-        std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
-    }
-}
-
-impl<'a> Notes<'a> {
-    #[inline]
-    fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
-        if of_field.rest.is_none() && of_field.exact.is_none() {
-            return;
-        }
-        for (all, part) in [(&mut self.rest, of_field.rest), (&mut self.exact, of_field.exact)] {
-            if let Some(part) = part
-                && let Json::Map(entries) = all.get_or_insert(Json::Map(Vec::new()))
-            {
-                entries.push((key(), part));
-            }
-        }
     }
 }
 

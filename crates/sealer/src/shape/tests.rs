@@ -90,7 +90,9 @@ const VALUES: &str = r#"null [] {} [null] true 0 -0 1 -7 2.0 1.5 1.50 0.1 1e2 1E
     18446744073709551616 100000000000000000000000000000000000000001 1714564800 1714564800.25 1714564800123
     1714564800123456789 "" "a" "2.5" "007" "1e3" "\"\n" "2024-05-01" "2024-02-30" "2024-05-01T12:00:00Z"
     "2024-05-01T12:00:00" "1969-12-31T23:59:59.5-00:00" "2024-05-01T14:00:00.123456789+02:00"
-    "2024-05-01T14:00:00.123456000+0200" "0001-01-01T00:00:00+01:00" "9999-12-31T23:59:59.999999Z""#;
+    "2024-05-01T14:00:00.123456000+0200" "0001-01-01T00:00:00+01:00" "9999-12-31T23:59:59.999999Z"
+    "2024-05-01T14:00:00.1234567+02:00" 1714564800.123456789 1714564800.1234567891 "1714564800123" "1714564800.50"
+    "01/May/2024:14:00:00+0200" "1/May/2024" "2024/05/01T12:00:00,123" "123" "\u0041" "\/""#;
 
 fn pick<'a>(random: &mut Random, all: &[&'a str]) -> &'a str {
     all[usize::try_from(random.below(all.len() as u64)).unwrap()]
@@ -183,7 +185,7 @@ fn a_misfit_costs_its_cell_and_is_counted_with_the_pin_that_mends_it() {
         (price.misfits, price.first_misfit, price.mend, price.conversions),
         (1, Some(2), Some(Kind::Text), 1)
     );
-    assert_eq!((shape.misfits(), shape.notes().len()), (4, 2));
+    assert_eq!((texts(&rows, "_text"), shape.misfits()), (vec![None, None, None, Some("7"), Some("no")], 2));
 }
 
 #[test]
@@ -217,7 +219,7 @@ fn keys_without_end_stop_at_the_limits_and_a_key_at_the_top_still_gets_its_colum
         (0..3000).map(|n| format!(r#"{{"m{}":{{"{}":1}}}}"#, word(n % 10), word(n))).collect();
     records.push(r#"{"late":1}"#.to_owned());
     let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
-    assert_eq!((shape.root.leaves(), shape.columns().last().unwrap().name.as_str()), (801, "late"));
+    assert_eq!((shape.root.leaves(), shape.columns().last().unwrap().name.as_str()), (951, "late"));
     let records: Vec<_> = (0..1100).map(|n| format!(r#"{{"{}":1}}"#, word(n))).collect();
     let (shape, rows) = fold(Shape::new(&[]), &records, &mut || false);
     assert_eq!((shape.root.leaves(), rebuilt(&shape, &rows)), (1000, records));
@@ -371,4 +373,154 @@ fn a_usual_record_makes_the_row_that_the_general_way_makes() {
         assert_eq!(one, other, "seed {seed}");
     }
     assert!(3 * usual as u64 > 20 * seeds, "only {usual} records were usual");
+}
+
+fn pinned(pins: &[(&str, &str)], records: &[&str]) -> (Shape, RecordBatch) {
+    let pins: Vec<_> = pins.iter().map(|(path, kind)| Pin::new(path, kind).unwrap()).collect();
+    fold(
+        Shape::new(&pins),
+        &records.iter().map(|record| (*record).to_owned()).collect::<Vec<_>>(),
+        &mut || false,
+    )
+}
+
+#[test]
+fn a_bad_character_costs_one_character_and_a_line_is_text() {
+    let records: [&[u8]; 7] = [
+        b"{\"m\":\"caf\xe9\",\"n\":1}",
+        br#"{"m":"cut \ud83d"}"#,
+        b"2026-03-01",
+        b"\x1b[31mcaf\xe9",
+        br#"{"m":"#,
+        b"\x08\x01\x12\x02",
+        b"[1]",
+    ];
+    let mut rows = Rows::new(Shape::new(&[]));
+    for (id, bytes) in (1..).zip(records) {
+        rows.add(RecordRef { id: TransId::new(id).unwrap(), type_no: TypeNo(0), appended_at: None, bytes });
+    }
+    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    assert_eq!(texts(&rows, "m")[..3], [Some("caf\u{fffd}"), Some("cut \u{fffd}"), None]);
+    assert_eq!(
+        texts(&rows, "_text"),
+        [None, None, Some("2026-03-01"), Some("\x1b[31mcaf\u{fffd}"), Some(r#"{"m":"#), None, None]
+    );
+    assert_eq!((shape.repaired.times, shape.unread.times, shape.misfits()), (3, 2, 3));
+    let again = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
+    assert_eq!(again.iter().map(|record| &record.bytes[..]).collect::<Vec<_>>(), records);
+}
+
+#[test]
+fn nanoseconds_leave_only_their_digits_in_the_row() {
+    let records = [
+        r#"{"t":"2026-03-01T09:30:00.12345678Z","ts":1772357400000000001}"#,
+        r#"{"t":"2026-03-01T09:30:00.123456789Z","ts":1772357400000000000}"#,
+        r#"{"t":"2026-03-01T09:30:00.12345600Z","ts":1772357400000000120}"#,
+    ];
+    let (shape, rows) = table(&records);
+    assert_eq!(
+        texts(&rows, "_exact"),
+        [Some(r#"{"t":"78","ts":"001"}"#), Some(r#"{"t":"789"}"#), Some(r#"{"ts":"120"}"#)]
+    );
+    assert_eq!(rebuilt(&shape, &rows), records);
+}
+
+#[test]
+fn a_pinned_time_takes_other_forms_and_keeps_no_copy_of_its_usual_one() {
+    let records = [
+        r#"{"a":"01/Mar/2026:09:30:00 +0100","b":"1772357400000001"}"#,
+        r#"{"a":"12/Mar/2026:09:30:00 +0100","b":"3 March 2026"}"#,
+        r#"{"a":"01/03/2026"}"#,
+    ];
+    let (shape, rows) = pinned(&[("a", "time"), ("b", "time")], &records);
+    assert_eq!(texts(&rows, "_exact"), [None, Some(r#"{"b":"3 March 2026"}"#), None]);
+    assert_eq!(
+        (texts(&rows, "_rest"), rebuilt(&shape, &rows)),
+        (vec![None, None, Some(records[2])], records.map(str::to_owned).to_vec())
+    );
+}
+
+#[test]
+fn the_advised_pin_takes_every_misfit() {
+    for (values, wanted) in [
+        (&["1500000000", "12"][..], Kind::Long),
+        (&["1500000000", "12", "0.5"], Kind::Double),
+        (&["1500000000", "\"1500000000\""], Kind::Time),
+        (&["\"2026-03-01\"", "\"2 March 2026\""], Kind::Time),
+        (&["1500000000", "12", "\"slow\""], Kind::Text),
+    ] {
+        let records: Vec<_> = values.iter().map(|value| format!(r#"{{"response_time":{value}}}"#)).collect();
+        let (mut shape, _) = fold(Shape::new(&[]), &records, &mut || false);
+        assert_eq!(shape.columns()[0].mend, Some(wanted), "{values:?}");
+        shape.pin(&Pin::new("response_time", &wanted.to_string()).unwrap());
+        shape.forget_counts();
+        assert_eq!(fold(shape, &records, &mut || false).0.misfits(), 0, "{values:?}");
+    }
+}
+
+#[test]
+fn labels_are_json_whichever_key_comes_first_unless_one_of_them_is_pinned() {
+    let records = [
+        r#"{"m":{"labels":{"app":"a"},"matchLabels":{"app":"a"}},"labels":[{"name":"bug"}]}"#,
+        r#"{"m":{"labels":{"k8s.io/name":"a"}}}"#,
+    ];
+    let (shape, _) = table(&records);
+    assert_eq!(
+        (types(&shape).as_str(), shape.misfits()),
+        ("m:struct m.labels:json m.matchLabels:json labels:list labels[]:struct labels[].name:text", 0)
+    );
+    assert!(types(&pinned(&[("m.labels.app", "text")], &records).0).contains("m.labels.app:text"));
+}
+
+#[test]
+fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
+    let mut records: Vec<_> = (0..515).map(|n| format!(r#"{{"r":{{"k{n}":1}}}}"#)).collect();
+    records.push(r#"{"r":{"a/b":1},"7":1}"#.to_owned());
+    let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
+    let (data, mend) = (
+        "because the key looks like an id, a day or a path; the first is in record 516",
+        "to have all its keys in one column: loghold stream pin s r json",
+    );
+    let wanted = [
+        format!(
+            "1 value at the top went into _rest, {data}; to give one of these keys a column: loghold stream pin s KEY text"
+        ),
+        format!("1 value of r went into _rest, {data}; {mend}"),
+        format!(
+            "3 values of r went into _rest, because the object has over 512 keys; the first is in record 513; {mend}"
+        ),
+    ];
+    assert_eq!(shape.notes_on("s"), wanted);
+}
+
+#[test]
+fn a_key_that_rule_1_has_refused_gets_no_column_later() {
+    let records: Vec<_> = (0..130).map(|n| format!(r#"{{"r":{{"k{n}":1}}}}"#)).collect();
+    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":2"#, r#""rule":1"#);
+    let (mut shape, _) = fold(Shape::decode(first.as_bytes()).unwrap(), &records, &mut || false);
+    shape.move_on_at(1);
+    let (shape, _) = fold(shape, &records, &mut || false);
+    assert_eq!((shape.root.leaves(), shape.misfits()), (128, 4));
+}
+
+#[test]
+fn a_column_of_json_takes_the_usual_way_only_for_what_it_would_show_unchanged() {
+    let mut rows = Rows::new(Shape::new(&[Pin::new("j", "json").unwrap()]));
+    let mut is_usual = |value: &str| {
+        let record = format!(r#"{{"j":{value}}}"#);
+        let record = RecordRef {
+            id: TransId::new(1).unwrap(),
+            type_no: TypeNo(0),
+            appended_at: None,
+            bytes: record.as_bytes(),
+        };
+        // After a failure, some records are not tried.
+        (0..200).fold(false, |any, _| rows.add_by(record, true) | any)
+    };
+    for value in [r#"{"a":{"a":[1.50,"\n",null]},"b":{}}"#, "[]", "[-0]"] {
+        assert!(is_usual(value), "{value}");
+    }
+    for value in [r#"{"a":1,"a":2}"#, r#"{"a": 1}"#, r#"["\u0041"]"#, "[NaN]", "[01]", "[1,]", "[1}"] {
+        assert!(!is_usual(value), "{value}");
+    }
 }

@@ -2,6 +2,7 @@
 //! can be rebuilt from their cells.
 
 use std::borrow::Cow;
+use std::fmt::Write;
 
 use chrono::{DateTime, Datelike, NaiveDate, Timelike};
 use serde::{Deserialize, Serialize};
@@ -10,22 +11,33 @@ use crate::shape::number::{Number, decimal_text};
 use crate::values::json::Json;
 
 pub(super) const MICROS_IN_DAY: i64 = 86_400_000_000;
+pub(super) const MICROS_IN_MINUTE: i64 = 60_000_000;
 
 /// The counts since 1970 that can be times, in microseconds: the years 2001 to 2099.
 const COUNTS: std::ops::Range<i128> = 1_000_000_000_000_000..4_100_000_000_000_000;
 
 /// The years 1 to 9999, which all engines show.
-const MICROS: std::ops::Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
+pub(super) const MICROS: std::ops::Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
 
 /// Each unit with the power of ten that makes microseconds of it.
 const UNITS: [(&str, i64); 4] = [("s", 6), ("ms", 3), ("us", 0), ("ns", -3)];
+
+/// Where the digits after the second begin in RFC 3339.
+const FRACTION_AT: usize = "2026-03-01T09:30:00.".len();
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub(super) enum Form<'a> {
     /// So many of this unit since 1970.
     Count(Cow<'a, str>),
+    /// The same in quotes.
+    Quoted(Cow<'a, str>),
     Day,
+    /// Any other text, as `strftime` writes it for a zone that is so many minutes ahead of UTC.
+    Pattern {
+        pattern: String,
+        minutes: i64,
+    },
     /// RFC 3339, with so many digits after the second. The zone is as written, and may be empty.
     Text {
         separator: char,
@@ -52,11 +64,32 @@ impl<'a> Time<'a> {
         if let Json::Text(text) = value {
             return Time::of_text(text);
         }
-        let number = Number::of(value)?;
+        Time::of_count(Number::of(value)?)
+    }
+
+    pub(super) fn of_count(number: Number<'_>) -> Option<Time<'static>> {
         UNITS.iter().find_map(|(unit, power)| {
             let (micros, is_whole) = number.cut(*power).filter(|(micros, _)| COUNTS.contains(micros))?;
             Some(Time { micros: micros.try_into().ok()?, form: Form::Count(Cow::Borrowed(unit)), is_whole })
         })
+    }
+
+    /// Returns the one to three digits after the microseconds of the value that this time was read from. `None` if it differs
+    /// from a form in more than these.
+    pub(super) fn finer_digits<'v>(&self, value: &'v Json<'_>, form: &Form<'_>) -> Option<Cow<'v, str>> {
+        match (&self.form, form) {
+            (
+                Form::Text { separator, digits: digits @ 7.., zone },
+                Form::Text { separator: own, zone: own_zone, .. },
+            ) if separator == own && zone == own_zone => {
+                value.text()?.get(FRACTION_AT + 6..FRACTION_AT + digits).map(Cow::Borrowed)
+            }
+            (Form::Count(unit), Form::Count(own)) if unit == own => {
+                let (nanos, is_whole) = Number::of(value)?.cut(power_of(unit)? + 3)?;
+                is_whole.then(|| format!("{:03}", nanos % 1000).into())
+            }
+            _ => None,
+        }
     }
 
     fn of_text(text: &'a str) -> Option<Time<'a>> {
@@ -107,7 +140,11 @@ impl Form<'_> {
     pub(super) fn owned(&self) -> Form<'static> {
         match self {
             Form::Count(unit) => Form::Count(unit.to_string().into()),
+            Form::Quoted(unit) => Form::Quoted(unit.to_string().into()),
             Form::Day => Form::Day,
+            Form::Pattern { pattern, minutes } => {
+                Form::Pattern { pattern: pattern.clone(), minutes: *minutes }
+            }
             Form::Text { separator, digits, zone } => {
                 Form::Text { separator: *separator, digits: *digits, zone: zone.to_string().into() }
             }
@@ -118,9 +155,14 @@ impl Form<'_> {
     pub(super) fn write(&self, micros: i64) -> Option<String> {
         let day = |time: DateTime<_>| format!("{:04}-{:02}-{:02}", time.year(), time.month(), time.day());
         match self {
-            Form::Count(unit) => {
-                let (_, power) = UNITS.iter().find(|(known, _)| known == unit)?;
-                Some(decimal_text(i128::from(micros) * 1000, usize::try_from(power + 3).ok()?))
+            Form::Count(unit) => count_text(i128::from(micros) * 1000, unit),
+            Form::Quoted(unit) => Some(format!("\"{}\"", count_text(i128::from(micros) * 1000, unit)?)),
+            Form::Pattern { pattern, minutes } => {
+                let local = micros.checked_add(minutes.checked_mul(MICROS_IN_MINUTE)?)?;
+                let mut text = String::new();
+                write!(text, "\"{}\"", DateTime::from_timestamp_micros(local)?.naive_utc().format(pattern))
+                    .ok()?;
+                Some(text)
             }
             Form::Day => Some(format!("\"{}\"", day(DateTime::from_timestamp_micros(micros)?))),
             Form::Text { separator, digits, zone } => {
@@ -132,6 +174,28 @@ impl Form<'_> {
             }
         }
     }
+
+    /// Does the same for a time with digits after its microseconds.
+    pub(super) fn write_finer(&self, micros: i64, finer: &str) -> Option<String> {
+        match self {
+            Form::Count(unit) => count_text(i128::from(micros) * 1000 + finer.parse::<i128>().ok()?, unit),
+            Form::Text { separator, zone, .. } => {
+                let mut text = Form::Text { separator: *separator, digits: 6, zone: Cow::Borrowed(zone) }
+                    .write(micros)?;
+                text.insert_str(text.len() - zone.len() - 1, finer);
+                Some(text)
+            }
+            _ => None,
+        }
+    }
+}
+
+fn power_of(unit: &str) -> Option<i64> {
+    UNITS.iter().find(|(known, _)| *known == unit).map(|(_, power)| *power)
+}
+
+fn count_text(nanos: i128, unit: &str) -> Option<String> {
+    Some(decimal_text(nanos, usize::try_from(power_of(unit)? + 3).ok()?))
 }
 
 /// Reads a time of day with so many digits after the second. Returns its whole microseconds, and the bytes after it.
@@ -152,7 +216,7 @@ fn time_of_day(bytes: &[u8], digits: usize) -> Option<(i64, &[u8])> {
 }
 
 /// Returns by how many microseconds a zone is ahead of UTC.
-fn offset(zone: &str) -> Option<i64> {
+pub(super) fn offset(zone: &str) -> Option<i64> {
     let (sign, rest) = match zone.split_at_checked(1) {
         None if zone.is_empty() => return Some(0),
         Some(("Z", "")) => return Some(0),
@@ -166,7 +230,7 @@ fn offset(zone: &str) -> Option<i64> {
         5 => numbers(rest, [2, 2], b':')?,
         _ => return None,
     };
-    (hours < 24 && minutes < 60).then(|| sign * i64::from(hours * 60 + minutes) * 60_000_000)
+    (hours < 24 && minutes < 60).then(|| sign * i64::from(hours * 60 + minutes) * MICROS_IN_MINUTE)
 }
 
 /// Reads numbers of these lengths at the beginning of a text, with a separator between them.

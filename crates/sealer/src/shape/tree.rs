@@ -10,11 +10,14 @@ use crate::shape::time::Form;
 /// The version of the rule for new records.
 const RULE: u32 = 2;
 
-/// The most columns with values. From the lower number on, only keys at the top get one.
+/// The most columns with values. The last ones are kept for keys at the top, and those before them for the fields of
+/// objects at the top, so that deep keys which come early cannot push these out.
 pub(super) const LEAVES_MAX: usize = 1000;
+pub(super) const SHALLOW_LEAVES_MAX: usize = 950;
 pub(super) const NESTED_LEAVES_MAX: usize = 800;
 /// The most fields of a nested object.
-pub(super) const FIELDS_MAX: usize = 128;
+pub(super) const FIELDS_MAX: usize = 512;
+pub(super) const FIELDS_MAX_OF_RULE_1: usize = 128;
 /// The most levels. A list counts as one.
 pub(super) const DEPTH_MAX: usize = 8;
 
@@ -39,8 +42,11 @@ pub struct Shape {
     /// Whether a record was an envelope, so that the table has `_key` and the like.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_envelopes: bool,
-    /// The records that are no JSON.
+    /// The records that are neither JSON nor lines of text.
     pub(super) unread: Count,
+    /// The records whose cells have U+FFFD in the place of something that is no character.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) repaired: Count,
     /// The envelopes whose values begin like those of a Schema Registry. They are not among the unread records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) framed: Count,
@@ -68,6 +74,9 @@ pub(super) struct Node {
     /// Files also have this long as a double, so that it can be widened without rewriting them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
+    /// This struct was full under rule 1, and gets no more fields. Earlier rows have values of those keys in `_rest`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_closed: bool,
     /// The record from which on the name means the twin.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) widened_at: Option<u64>,
@@ -86,8 +95,12 @@ pub(super) struct Tally {
     /// The type that would have taken all misfits.
     pub(super) mend: Option<Kind>,
     pub(super) conversions: u64,
-    /// The values in a struct whose keys got no column. No such key is kept here, because a shape outlives an erasure.
+    /// The values in a struct whose keys got no column, because they are data. No such key is kept here, because a shape
+    /// outlives an erasure. Programs that knew only rule 1 have counted the crowded ones here too.
     pub(super) refused: Count,
+    /// Those whose keys got none because the struct or the table was full.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) crowded: Count,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +126,7 @@ impl Shape {
             has_types: false,
             has_envelopes: false,
             unread: Count::default(),
+            repaired: Count::default(),
             framed: Count::default(),
             root: Node::new(0, ("", String::new()), Kind::Struct, 0),
         }
@@ -140,7 +154,13 @@ impl Shape {
 
     /// Lets a table of rule 1 follow rule 2 from a record on, which has to come after all its records.
     pub(crate) fn move_on_at(&mut self, record: u64) {
+        fn close(node: &mut Node, leaves: usize) {
+            node.is_closed = node.was_full_by_rule_1(leaves);
+            node.fields.iter_mut().for_each(|field| close(field, leaves));
+        }
         if self.rule < RULE {
+            let leaves = self.root.leaves();
+            close(&mut self.root, leaves);
             (self.rule, self.rule_2_from) = (RULE, record);
         }
     }
@@ -194,7 +214,7 @@ impl Shape {
         let mut node = &mut self.root;
         for step in &pin.path {
             // The key may be among those that got no column.
-            let has_refused = node.tally.refused.times > 0;
+            let has_refused = node.tally.without_column() > 0;
             let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
                 return has_refused;
             };
@@ -221,14 +241,14 @@ impl Shape {
             node.tally = Tally::default();
             node.fields.iter_mut().for_each(forget);
         }
-        (self.unread, self.framed) = Default::default();
+        (self.unread, self.repaired, self.framed) = Default::default();
         forget(&mut self.root);
     }
 }
 
 impl Node {
     pub(super) fn new(id: u32, (key, name): (&str, String), kind: Kind, since: u64) -> Node {
-        let (form, is_pinned, has_twin, widened_at, tally, fields) = Default::default();
+        let (form, is_pinned, has_twin, is_closed, widened_at, tally, fields) = Default::default();
         Node {
             id,
             key: key.to_owned(),
@@ -238,6 +258,7 @@ impl Node {
             form,
             is_pinned,
             has_twin,
+            is_closed,
             widened_at,
             tally,
             fields,
@@ -254,8 +275,21 @@ impl Node {
         self.id + u32::from(self.items().widened_at.is_some())
     }
 
+    /// Returns whether this struct may have refused keys for lack of room, in a table of rule 1 with so many columns.
+    pub(super) fn was_full_by_rule_1(&self, leaves: usize) -> bool {
+        let is_root = self.id == 0;
+        let is_full = leaves >= NESTED_LEAVES_MAX || self.fields.len() >= FIELDS_MAX_OF_RULE_1;
+        self.tally.without_column() > 0 && if is_root { leaves >= LEAVES_MAX } else { is_full }
+    }
+
     pub(super) fn leaves(&self) -> usize {
         if self.kind.is_nested() { self.fields.iter().map(Node::leaves).sum() } else { 1 }
+    }
+}
+
+impl Tally {
+    pub(super) fn without_column(&self) -> u64 {
+        self.refused.times + self.crowded.times
     }
 }
 

@@ -43,7 +43,7 @@ fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last
         return add(known, (pin, rest), is_crowded, last_id);
     }
     let is_at_top = path.len() == pin.path.len();
-    let is_full = is_crowded || (!is_at_top && parent.fields.len() >= FIELDS_MAX);
+    let is_full = is_crowded || (!is_at_top && (parent.is_closed || parent.fields.len() >= FIELDS_MAX));
     if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| is_data(step))) {
         return;
     }

@@ -1,6 +1,6 @@
 //! `loghold stream show`: prints a stream's columns, and what its owner should know about them.
 
-use quantity::counted;
+use quantity::{counted, shell_word};
 use streams::SEALER;
 
 use crate::args::OutputFormat;
@@ -57,7 +57,7 @@ pub(super) fn print_report(
     let columns: Vec<Vec<String>> = stream.columns.iter().map(column_cells).collect();
     print_rows(format, &["COLUMN", "TYPE", "SINCE", "MISFITS", "CONVERTED"], &columns, Clone::clone)?;
     let address = server.server.as_str().trim_end_matches('/');
-    let option = if address == SERVER { String::new() } else { format!(" --server {}", quoted(address)) };
+    let option = if address == SERVER { String::new() } else { format!(" --server {}", shell_word(address)) };
     // These come last, where a long list of columns cannot push them off the screen.
     let remarks = stream.columns.iter().flat_map(|column| remarks(&stream.row.name, column, &option));
     let remarks: Vec<String> =
@@ -97,7 +97,7 @@ fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
     }
     if let Some(mend) = column.mend.as_ref().filter(|_| column.misfits > 0 || column.widened_at.is_some()) {
         // A word that begins with a dash would be taken for an option.
-        let words = format!("{} {} {}", quoted(stream), quoted(path), quoted(mend));
+        let words = format!("{} {} {}", shell_word(stream), shell_word(path), shell_word(mend));
         let has_dash = stream.starts_with('-') || path.starts_with('-');
         let words = if has_dash { format!("{option} -- {words}") } else { format!(" {words}{option}") };
         lines.push(format!("  to mend it: loghold stream pin{words}"));
@@ -106,11 +106,4 @@ fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Returns a word as a shell takes it.
-fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty()
-        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-:/".contains(letter));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
 use crate::shape::rows::Slot;
+use crate::shape::rows::compact::Compact;
 use crate::shape::tree::Node;
 use crate::values::json::{Json, special};
 use crate::values::value::Cell;
@@ -18,6 +19,9 @@ const POWERS: [f64; DIGITS_MAX + 1] =
 
 /// The most keys of a record that are null and have no column. Each is compared with the others of its object.
 const STRANGERS_MAX: usize = 32;
+
+/// The longest value that a column of JSON compares with its next one.
+const REMEMBERED_BYTES_MAX: usize = 2 << 10;
 
 /// The most records that go the general way without a try, after tries have failed.
 const PAUSE_MAX: u32 = 64;
@@ -34,7 +38,7 @@ pub(super) struct Quoted {
 /// What is kept from one record to the next.
 #[derive(Debug, Default)]
 pub(super) struct Usual {
-    /// The text for `_exact`, without its outer braces. It has the nulls and the empty lists.
+    /// The text for `_exact`, without its outer braces. It has the nulls, the empty lists and the nanoseconds.
     exact: String,
     /// Grows with each object. A slot notes it, so that a key that occurs twice is noticed.
     serial: u64,
@@ -45,6 +49,8 @@ pub(super) struct Usual {
     pub(super) objects: usize,
     /// A record with more objects in its lists is not usual.
     pub(super) objects_max: usize,
+    pub(super) has_rule_2: bool,
+    compact: Compact,
     /// How many records are not tried, and how many after the next failure.
     pause: (u32, u32),
 }
@@ -138,7 +144,8 @@ impl Usual {
                     end
                 } else {
                     has_value = true;
-                    single(text, value_at, field, cells, at)?
+                    single(text, value_at, field, cells, at)
+                        .or_else(|| self.finer(text, value_at, (field, cells), at))?
                 }
             } else {
                 self.stranger(text, (serial, start, key_end), value_at)?
@@ -149,6 +156,40 @@ impl Usual {
                 _ => return None,
             }
         }
+    }
+
+    /// Reads a time that has digits after its microseconds.
+    #[inline(never)]
+    fn finer(
+        &mut self,
+        text: &str,
+        start: usize,
+        (node, slot): (&Node, &mut Slot),
+        at: usize,
+    ) -> Option<usize> {
+        let (value, end) = Json::single_at(text, start).filter(|_| self.has_rule_2)?;
+        let (micros, digits) = node.finer(&value)?;
+        slot.cells.put_number(at, micros.into());
+        self.exact.extend([&slot.key.text, ":\"", &digits, "\","]);
+        Some(end)
+    }
+
+    /// Reads an object or a list for a column of JSON. Returns where it ends, and whether it has a real value.
+    fn json(&mut self, text: &str, start: usize, slot: &mut Slot, at: usize) -> Option<(usize, bool)> {
+        let (last, is_real) = &mut slot.last_json;
+        // Records of one sender often repeat what describes that sender.
+        if last.is_empty() || !text.get(start..)?.starts_with(&**last) {
+            let (end, has_value) = self.compact.read(text.as_bytes(), start)?;
+            let json = text.get(start..end)?;
+            if json.len() > REMEMBERED_BYTES_MAX {
+                slot.cells.put_text(at, json);
+                return Some((end, has_value));
+            }
+            json.clone_into(last);
+            *is_real = has_value;
+        }
+        slot.cells.put_text(at, last);
+        Some((start + last.len(), *is_real))
     }
 
     /// Reads the value of a key without a column, which has to be null.
@@ -181,6 +222,10 @@ impl Usual {
                 next(text, start + 1).filter(|(byte, _)| *byte == b']').map(|(_, end)| ("[],", end + 1))
             }
             (b'{', Kind::Struct) => None,
+            (_, Kind::Json) => {
+                self.exact.truncate(before);
+                return self.json(text, start, slot, at);
+            }
             _ => return None,
         };
         if let Some((void, end)) = void {

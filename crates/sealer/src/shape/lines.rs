@@ -1,0 +1,66 @@
+//! Records that cannot be read as they are: JSON with a bad character, and lines of text.
+
+use std::borrow::Cow;
+
+use crate::shape::document::PARSED_BYTES_MAX;
+
+/// A record is binary if more than one in so many of its bytes is a control character.
+const CONTROLS_ONE_IN: usize = 16;
+
+/// Returns a record with U+FFFD for each sequence that is no UTF-8, and for each half of a surrogate pair that is
+/// escaped alone. `None` if it has neither, or cannot be JSON anyway.
+pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
+    let start = record.strip_prefix(b"\xef\xbb\xbf").unwrap_or(record).trim_ascii_start();
+    if record.len() > PARSED_BYTES_MAX || !matches!(start.first(), Some(b'{' | b'[' | b'"')) {
+        return None;
+    }
+    let (mut bytes, mut at) = (String::from_utf8_lossy(record).into_owned().into_bytes(), 0);
+    while let Some(found) = bytes.get(at..).and_then(|rest| memchr::memchr(b'\\', rest)) {
+        at += found;
+        at += match (escaped(&bytes, at), escaped(&bytes, at + 6)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 12,
+            (Some(0xd800..=0xdfff), _) => {
+                bytes.get_mut(at..at + 6)?.copy_from_slice(br"\ufffd");
+                6
+            }
+            _ => 2,
+        };
+    }
+    (bytes != record).then_some(bytes)
+}
+
+/// Reads an escape such as `\ud83d`.
+fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
+    let digits = bytes.get(at..at + 6)?.strip_prefix(br"\u")?;
+    digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
+}
+
+/// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record lacks.
+pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
+    // Logs have tabs, and the escapes of colours.
+    let controls = record.iter().filter(|byte| **byte < b' ' && !b"\t\n\r\x1b".contains(byte)).count();
+    ((1..=PARSED_BYTES_MAX).contains(&record.len()) && controls <= record.len() / CONTROLS_ONE_IN)
+        .then(|| String::from_utf8_lossy(record))
+}
+
+/// Returns whether a text begins as a JSON object does, so that its sender expects columns.
+pub(super) fn is_meant_as_json(text: &str) -> bool {
+    text.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_no_character_is_replaced() {
+        let given = br#"["\ud83d\ude00 \\ud83d","\ud83d\ud83d\ude00","\uDE00\ud83d\n"]"#;
+        let wanted = br#"["\ud83d\ude00 \\ud83d","\ufffd\ud83d\ude00","\ufffd\ufffd\n"]"#;
+        assert_eq!(repaired(given).as_deref(), Some(&wanted[..]));
+        assert_eq!(
+            repaired(b"\"caf\xe9 \xf0\x9f\x98\"").as_deref(),
+            Some("\"caf\u{fffd} \u{fffd}\"".as_bytes())
+        );
+        assert_eq!([repaired(wanted), repaired(b"\"\\")], [None, None]);
+    }
+}

@@ -1,0 +1,261 @@
+//! `Fold`: splits the values of one record into cells and notes, and makes the columns that they need.
+
+use std::borrow::Cow;
+
+use crate::shape::cell::first_kind;
+use crate::shape::document::is_void;
+use crate::shape::kind::Kind;
+use crate::shape::names::{TEXT, is_data, names_labels, new_name};
+use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::rows::Slot;
+use crate::shape::rows::usual::Quoted;
+use crate::shape::tree::{
+    FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node, SHALLOW_LEAVES_MAX,
+};
+use crate::values::json::Json;
+use crate::values::value::Cell;
+
+/// What all columns share while a record is split.
+pub(super) struct Fold<'s> {
+    pub(super) record: u64,
+    pub(super) has_rule_2: bool,
+    pub(super) pins: &'s [Pin],
+    pub(super) last_id: &'s mut u32,
+    pub(super) changes: &'s mut u32,
+    pub(super) leaves: &'s mut usize,
+    pub(super) objects_left: usize,
+    pub(super) items: &'s mut usize,
+    pub(super) objects: &'s mut usize,
+}
+
+/// The steps that lead to a value, the last one first.
+#[derive(Clone, Copy)]
+pub(super) struct Path<'p> {
+    step: &'p str,
+    above: Option<&'p Path<'p>>,
+}
+
+/// The parts of a value for `_rest` and for `_exact`. The items of a list are there by their places.
+#[derive(Default)]
+pub(super) struct Notes<'a> {
+    pub(super) rest: Option<Json<'a>>,
+    pub(super) exact: Option<Json<'a>>,
+}
+
+impl Fold<'_> {
+    /// Puts a value into a column's cell number `at`, and returns what that does not show.
+    #[inline]
+    fn split<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        path: &Path<'_>,
+        value: Json<'a>,
+    ) -> Notes<'a> {
+        if is_void(&value) && (node.kind != Kind::Json || value == Json::Null) {
+            if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
+                slot.put(at, Cell::Whole(0));
+            }
+            return Notes { rest: None, exact: Some(value) };
+        }
+        let value = match (node.kind, value) {
+            (Kind::Struct, Json::Map(entries)) => {
+                slot.put(at, Cell::Whole(0));
+                return self.object((node, slot), at, Some(path), entries);
+            }
+            (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
+                self.objects_left -= objects_in(&items);
+                return self.list((node, slot), at, path, items);
+            }
+            (_, value) => value,
+        };
+        let kind = (node.kind, node.has_twin);
+        let cell = node.cell(&value, self.record);
+        if (node.kind, node.has_twin) != kind {
+            *self.changes += 1;
+        }
+        if node.kind != kind.0 {
+            slot.cells.widen();
+        }
+        let Some((cell, is_exact)) = cell else {
+            node.count_misfit(&value, self.record);
+            return Notes { rest: Some(value), exact: None };
+        };
+        slot.put(at, cell);
+        if !is_exact
+            && self.has_rule_2
+            && let Some((_, digits)) = node.finer(&value)
+        {
+            return Notes { rest: None, exact: Some(Json::Text(digits.into_owned().into())) };
+        }
+        node.tally.conversions += u64::from(!is_exact);
+        Notes { rest: None, exact: (!is_exact).then_some(value) }
+    }
+
+    /// Gives a line of text its cell. Returns false if the table has no room for the column, or uses it otherwise.
+    pub(super) fn line(&mut self, (root, slot): Column<'_>, at: usize, text: &str) -> bool {
+        let place = slot.places.get(TEXT).copied();
+        let fits = match place.and_then(|place| root.fields.get(place)) {
+            Some(column) => column.kind == Kind::Text,
+            None => {
+                *self.leaves < LEAVES_MAX
+                    && self.pins.iter().all(|pin| pin.path != [TEXT] || pin.kind == Kind::Text)
+            }
+        };
+        if fits {
+            self.field((root, slot), (place, at), &Path { step: TEXT, above: None }, Json::Text(text.into()));
+        }
+        fits
+    }
+
+    pub(super) fn object<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        above: Option<&Path<'_>>,
+        entries: Vec<(Cow<'a, str>, Json<'a>)>,
+    ) -> Notes<'a> {
+        let (mut notes, mut expected) = (Notes::default(), 0);
+        for (key, value) in entries {
+            // Most records have their keys in the order of the first.
+            let is_expected = node.fields.get(expected).is_some_and(|field| field.key == key);
+            let place = if is_expected { Some(expected) } else { slot.places.get(&*key).copied() };
+            expected = place.map_or(expected, |place| place + 1);
+            let own = self.field((node, slot), (place, at), &Path { step: &key, above }, value);
+            notes.add(own, || key.clone());
+        }
+        notes
+    }
+
+    fn list<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        at: usize,
+        above: &Path<'_>,
+        items: Vec<Json<'a>>,
+    ) -> Notes<'a> {
+        let (mut notes, path, start) =
+            (Notes::default(), Path { step: ITEMS, above: Some(above) }, slot.items);
+        slot.put(at, Cell::Whole(items.len() as i128));
+        slot.items += items.len();
+        *self.items += items.len();
+        for (number, item) in items.into_iter().enumerate() {
+            let place = (!node.fields.is_empty()).then_some(0);
+            let own = self.field((node, slot), (place, start + number), &path, item);
+            notes.add(own, || number.to_string().into());
+        }
+        // Every item takes room in all columns of a struct, whatever it is.
+        if node.fields.first().is_some_and(|element| element.kind == Kind::Struct) {
+            *self.objects += slot.items - start;
+        }
+        notes
+    }
+
+    /// Splits a value of a struct or a list. `place` is that of its column, if there is one yet.
+    #[inline]
+    fn field<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        (place, at): (Option<usize>, usize),
+        path: &Path<'_>,
+        value: Json<'a>,
+    ) -> Notes<'a> {
+        if place.is_none() && is_void(&value) {
+            return Notes { rest: None, exact: Some(value) };
+        }
+        let place = place.or_else(|| self.new_column((node, slot), path, &value));
+        if let Some(field) =
+            place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
+        {
+            return self.split(field, at, path, value);
+        }
+        if is_data(path.step) { &mut node.tally.refused } else { &mut node.tally.crowded }.add(self.record);
+        Notes { rest: Some(value), exact: None }
+    }
+
+    /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
+    /// no column lacks some of its values.
+    #[cold]
+    fn new_column(&mut self, (parent, slot): Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
+        let (depth, is_in_struct) = (path.steps().count(), parent.kind == Kind::Struct);
+        let (is_at_top, is_shallow) = (depth == 1, depth == 2 && is_in_struct && self.has_rule_2);
+        let pin = self.pins.iter().find(|pin| pin.path.iter().rev().map(String::as_str).eq(path.steps()));
+        let fields_max = if self.has_rule_2 { FIELDS_MAX } else { FIELDS_MAX_OF_RULE_1 };
+        let is_full = if is_at_top {
+            *self.leaves >= LEAVES_MAX
+        } else {
+            let leaves_max = if is_shallow { SHALLOW_LEAVES_MAX } else { NESTED_LEAVES_MAX };
+            // Parquet has no struct without a field.
+            (parent.is_closed || *self.leaves >= leaves_max || parent.fields.len() >= fields_max)
+                && !parent.fields.is_empty()
+        };
+        if is_in_struct && pin.is_none() && (is_full || is_data(path.step)) {
+            return None;
+        }
+        let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
+        let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
+        let is_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
+        let (kind, has_twin) = match (pin, first_kind(key, (depth, fields_max), value)) {
+            (Some(pin), _) => (pin.kind, false),
+            (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
+            (None, (Kind::Struct, _))
+                if self.has_rule_2 && names_labels(path.step) && !self.has_pin_below(path) =>
+            {
+                (Kind::Json, false)
+            }
+            (None, (kind, _)) if kind.is_nested() && (is_long || is_crowded) => (Kind::Json, false),
+            (None, chosen) => chosen,
+        };
+        *self.last_id += 2;
+        *self.changes += 1;
+        *self.leaves += usize::from(!kind.is_nested());
+        let others = parent.fields.iter().map(|field| field.name.as_str());
+        let name = if parent.kind == Kind::List {
+            "element".to_owned()
+        } else {
+            new_name(path.step, others, is_at_top, self.has_rule_2)
+        };
+        slot.places.insert(path.step.to_owned(), parent.fields.len());
+        slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
+        parent.fields.push(Node {
+            has_twin,
+            is_pinned: pin.is_some(),
+            ..Node::new(*self.last_id, (path.step, name), kind, self.record)
+        });
+        Some(parent.fields.len() - 1)
+    }
+
+    fn has_pin_below(&self, path: &Path<'_>) -> bool {
+        let mut above = self.pins.iter().filter_map(|pin| pin.path.get(..path.steps().count()));
+        above.any(|steps| steps.iter().rev().map(String::as_str).eq(path.steps()))
+    }
+}
+
+type Column<'c> = (&'c mut Node, &'c mut Slot);
+
+/// Returns how many items of a list may take room in many columns.
+fn objects_in(items: &[Json<'_>]) -> usize {
+    if items.iter().any(|item| matches!(item, Json::Map(_))) { items.len() } else { 0 }
+}
+
+impl Path<'_> {
+    fn steps(&self) -> impl Iterator<Item = &str> {
+        std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
+    }
+}
+
+impl<'a> Notes<'a> {
+    #[inline]
+    fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
+        if of_field.rest.is_none() && of_field.exact.is_none() {
+            return;
+        }
+        for (all, part) in [(&mut self.rest, of_field.rest), (&mut self.exact, of_field.exact)] {
+            if let Some(part) = part
+                && let Json::Map(entries) = all.get_or_insert(Json::Map(Vec::new()))
+            {
+                entries.push((key(), part));
+            }
+        }
+    }
+}
