@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+import spans
 import streams_rivals as rivals
 from goals import at_most
 from operators import spread
@@ -31,6 +32,7 @@ RECORDS_A_SECOND, LOOK_SECONDS = 100_000, 20
 # The goals for flat events in one stream: the processor time beside that of each rival, and the memory.
 GOALS = {"ClickHouse with the same batches": 0.3, "ClickHouse with batches of 100,000": 0.8, "DuckDB's COPY of the whole file": 1.5}
 MIB_MAX = 128
+SPANS = 1_000 * spans.BATCH
 QUERIES = {
     "a condition on two columns": "{} WHERE country = 'DE' AND amount > 50",
     "a search in texts": "{} WHERE page LIKE '%/77%'",
@@ -125,6 +127,36 @@ def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = F
         print(f"  {spread(ratios, '.2f')}x of {rival}, {spread(theirs, '.2f')} s{verdict}", flush=True)
 
 
+def telemetry(binary: str, rounds: int) -> None:
+    """Sends spans over OTLP, and the rows that they make as JSON lines to a stream with the same columns."""
+    requests, protobuf = spans.requests(SPANS), {"Content-Type": "application/x-protobuf"}
+
+    def send(served: Daemon, path: str, bodies: list[bytes], headers: dict[str, str]) -> None:
+        for body in bodies:
+            served.api.request("POST", path, body, headers)
+            answer = served.api.getresponse()
+            assert (answer.read(), answer.status)[1] in (200, 201)
+
+    with daemon(binary) as served:
+        send(served, "/v1/traces", requests, protobuf)
+        read = ask(served.api, "GET", f"/v1/streams/otel_traces/records?limit={SPANS}")
+        rows = [json.loads(line)["text"].encode() for line in read.splitlines()]
+    lines = [b"\n".join(rows[first : first + spans.BATCH]) + b"\n" for first in range(0, SPANS, spans.BATCH)]
+
+    def seconds(path: str, bodies: list[bytes], headers: dict[str, str]) -> float:
+        with daemon(binary, "--seal-after", SEAL_AFTER) as served:
+            send(served, "/v1/traces", requests[:1], protobuf)
+            began = processor_seconds(served.pid)
+            send(served, path, bodies, headers)
+            served.wait_until_idle()
+            return processor_seconds(served.pid) - began
+
+    found = in_turns(rounds, {"otlp": lambda: seconds("/v1/traces", requests, protobuf), "json": lambda: seconds("/v1/streams/otel_traces/records", lines, {})})
+    ratios = [one / other for one, other in zip(found["otlp"], found["json"], strict=True)]
+    print(f"{SPANS:,} spans over OTLP: {spread(found['otlp'], '.2f')} s of processor time")
+    print(f"  {spread(ratios, '.2f')}x of the same rows as JSON lines ({at_most(statistics.median(ratios), 1.5)})", flush=True)
+
+
 def burst(binary: str, work: Work) -> None:
     """Sends the events ten times, as fast as one connection can."""
     batches, waiting = work.batches(BATCH), []
@@ -189,7 +221,7 @@ def queries(binary: str, work: Work, rounds: int) -> None:
 
 
 def main() -> None:
-    cases = ["flat", "nested", "many", "burst", "freshness", "queries"]
+    cases = ["flat", "nested", "many", "spans", "burst", "freshness", "queries"]
     parser = argparse.ArgumentParser(prog="cargo xtask bench streams", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=3)
@@ -207,6 +239,7 @@ def main() -> None:
             "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, has_goals=True),
             "nested": lambda: compare("nested events", given.loghold, nested, given.rounds) if given.nested else print("nested events need --nested FILE"),
             "many": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
+            "spans": lambda: telemetry(given.loghold, given.rounds),
             "burst": lambda: burst(given.loghold, flat),
             "freshness": lambda: freshness(given.loghold, flat),
             "queries": lambda: queries(given.loghold, flat, given.rounds),

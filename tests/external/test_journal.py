@@ -19,6 +19,7 @@ from confluent_kafka import Producer
 from kafka.protocol.old.commit import OffsetCommitRequest, OffsetFetchRequest
 
 from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
+import test_otlp
 from hold import until
 from own_network import apart
 from servers import Process
@@ -227,6 +228,21 @@ def test_a_stalled_owner_is_overtaken_acknowledges_nothing_more_and_stands_by(me
         assert late.getresponse().status == 503
     first.until_role("standby")
     assert send(first, "a", 3)["first"] == 3 and rows_at(first, "default.a") == [1, 2, 3]
+
+
+def test_shippers_reach_the_owner_through_a_standby_and_their_columns_outlive_it(members: list[Member]) -> None:
+    first, second, third = members
+    first.join(*HELD)
+    second.join(*HELD)
+    body = test_otlp.spans(2, trace_state="x" * 100_000).SerializeToString()
+    assert test_otlp.call(body, address=second.address) == test_otlp.post(second, "/v1/traces", body) == b""
+    assert test_otlp.refusal(body[:-1], address=second.address)[0] == "INVALID_ARGUMENT"
+    assert not second.ask("/a/_bulk", 200, "POST", b'{"index":{}}\n{"n":1}\n')["errors"]
+    second.kill()
+    first.kill()
+    third.join(*HELD, "--take-over")
+    assert rows_at(third, "default.a") == [1]
+    assert third.ask("/v1/query", 200, "POST", "SELECT count(*) + count(links) AS n FROM otel_traces", Accept="text/csv").split() == ["n", "4"]
 
 
 def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_that_it_guards(members: list[Member]) -> None:

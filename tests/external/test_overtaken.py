@@ -21,6 +21,9 @@ from test_named_streams import STORE, machines, sealed, send, troubles
 # For each changing route, a query and a body that a daemon with its namespace would take.
 CALLS = {
     "POST /records": ("", "{}"),
+    "POST /v1/logs": ("", '{"resourceLogs":[{"scopeLogs":[{"logRecords":[{}]}]}]}'),
+    "POST /v1/traces": ("", json.dumps({"resourceSpans": [{"scopeSpans": [{"spans": [{"traceId": "1" * 32, "spanId": "1" * 16}]}]}]})),
+    "POST /v1/metrics": ("", '{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"gauge":{"dataPoints":[{}]}}]}]}]}'),
     "PATCH ": ("keep=1d", None),
     "DELETE ": ("", None),
     "PUT /pins": ("column=n&type=text", None),
@@ -91,9 +94,11 @@ def test_every_change_is_refused_and_reading_goes_on(idle: Daemon) -> None:
         assert routes == set(CALLS), "each changing route is tried"
         for route, (query, body) in CALLS.items():
             method, path = route.split(" ")
-            for stream in ("a", "new") if route in ("POST /records", "PUT /pins") else ("a",):
-                answer = idle.open(f"/v1/streams/{stream}{path.format(name='c')}?{query}", method, body)
+            for stream in ("a", "new") if route in ("POST /records", "POST /v1/logs", "PUT /pins") else ("a",):
+                answer = idle.open(f"/v1/streams/{stream}{path.format(name='c')}?{query}", method, body, Content_Type="application/json")
                 assert answer.status in (409, 503) and b"belongs to" in answer.read(), route
+        for path in ("/a/_bulk", "/new/_bulk"):
+            assert "belongs to" in idle.ask(path, 503, "POST", b'{"index":{}}\n{}\n')["error"]["reason"]
         assert "belongs to" in idle.ask("/v1/streams/a/records?consumer=new", 409)["detail"]
         requests = changing_requests()
         assert offered_keys() - HARMLESS_KEYS == {request.API_KEY for request in requests}, "each changing request is tried"

@@ -3,6 +3,7 @@
 
 use std::process::ExitCode;
 
+mod apt;
 mod args;
 mod bench;
 mod changes;

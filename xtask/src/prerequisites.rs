@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::apt::Apt;
 use crate::engines::{Age, Engines};
 use crate::python_packages::Installer;
 use crate::{files, tools};
@@ -25,10 +26,6 @@ const BESIDE: [&str; 4] = [
     "duckdb-extension-avro==1.5.5",
     "duckdb-extension-iceberg==1.5.5",
 ];
-
-/// apt waits this many seconds for another process that installs packages, which is enough for the upgrade of
-/// a new machine.
-const DPKG_LOCK_WAIT: &str = "DPkg::Lock::Timeout=300";
 
 /// The certificates that the system trusts, and the variable that passes them to Node.js.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -64,6 +61,8 @@ enum Probe {
     PythonPackages,
     /// The folder of the npm packages has this one.
     NpmPackage(&'static str),
+    /// The folder of the unpacked packages has this file.
+    Unpacked(&'static str),
     /// Each release of an engine has its folder.
     Engines(Age),
 }
@@ -73,6 +72,8 @@ enum Probe {
 enum Install {
     /// Debian packages, which only root can install.
     Debian(&'static [&'static str]),
+    /// Debian packages that would start a service of the machine. They are only unpacked, into a folder of the project.
+    Unpacked(&'static [&'static str]),
     /// Packages from `PyPI`, in a virtual environment of the project.
     PyPi,
     /// Releases of engines from `PyPI`, each in a folder of its own.
@@ -241,6 +242,25 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Npm(&["kafkajs@2.2.4"]),
     },
     Prerequisite {
+        what: "OpenTelemetry for Node.js",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("@opentelemetry/sdk-node"),
+        install: Install::Npm(&["@opentelemetry/sdk-node@0.222.0", "@opentelemetry/api@1.9.0"]),
+    },
+    Prerequisite {
+        what: "curl",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["curl", "--version"]),
+        install: Install::Debian(&["curl"]),
+    },
+    Prerequisite {
+        what: "rsyslog",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/sbin/rsyslogd"),
+        // The program comes last, so that an interrupted installation is repeated.
+        install: Install::Unpacked(&["libestr0", "libfastjson4", "rsyslog-elasticsearch", "rsyslog"]),
+    },
+    Prerequisite {
         what: "cargo-deny",
         gate: Gate::Prebuilt,
         probe: Probe::Succeeds(&["cargo-deny", "--version"]),
@@ -322,6 +342,11 @@ impl Toolbox {
         self.tools.join("web")
     }
 
+    /// The folder of the Debian packages that are only unpacked.
+    fn unpacked(&self) -> PathBuf {
+        self.tools.join("debian")
+    }
+
     /// The folder of the conda packages.
     fn conda(&self) -> PathBuf {
         self.tools.join("conda")
@@ -342,7 +367,13 @@ impl Toolbox {
     pub(crate) fn path(&self) -> OsString {
         let mut path = OsString::new();
         let web = self.web().join("node_modules/.bin");
-        for part in [self.venv().join("bin"), self.tools.join("bin"), self.conda().join("bin"), web] {
+        for part in [
+            self.venv().join("bin"),
+            self.tools.join("bin"),
+            self.conda().join("bin"),
+            web,
+            self.unpacked().join("usr/sbin"),
+        ] {
             path.push(part);
             path.push(":");
         }
@@ -375,7 +406,7 @@ impl Toolbox {
         let packages: Vec<&str> = installable.iter().flat_map(|install| install.debian()).copied().collect();
         if !packages.is_empty() {
             eprintln!("    installing: apt-get install {}", packages.join(" "));
-            self.install_debian_packages(&packages)?;
+            Apt::new(&self.tools)?.install(&packages)?;
         }
         for install in installable.into_iter().filter(|install| install.debian().is_empty()) {
             let row = missing.iter().find(|row| row.install == install);
@@ -403,6 +434,7 @@ impl Toolbox {
                     && tools::succeeds(Command::new(self.python()).arg("--version"))
             }
             Probe::NpmPackage(name) => self.web().join("node_modules").join(name).exists(),
+            Probe::Unpacked(file) => self.unpacked().join(file).exists(),
             Probe::Engines(age) => self.engines(*age).are_there(),
         }
     }
@@ -415,7 +447,8 @@ impl Toolbox {
 
     fn install(&self, install: Install) -> Result<(), String> {
         match install {
-            Install::Debian(packages) => self.install_debian_packages(packages),
+            Install::Debian(packages) => Apt::new(&self.tools)?.install(packages),
+            Install::Unpacked(packages) => Apt::new(&self.tools)?.unpack(packages, &self.unpacked()),
             Install::PyPi => self.install_python_packages(),
             Install::Engines(age) => self.engines(age).install(&Installer::of(&self.python())?),
             Install::Npm(packages) => {
@@ -448,28 +481,6 @@ impl Toolbox {
         command
     }
 
-    /// Another apt may run at the same time, for example on a machine that has just started. apt can wait for
-    /// dpkg's lock, but not for the locks of its package lists and archives. So this call uses lists and
-    /// archives of its own.
-    fn install_debian_packages(&self, packages: &[&str]) -> Result<(), String> {
-        let own = self.tools.join("apt");
-        let (lists, cache) = (own.join("lists"), own.join("cache"));
-        for directory in [lists.join("partial"), cache.join("archives/partial")] {
-            files::make_directory(&directory)?;
-        }
-        let apt_get = |words: &[&str]| {
-            let mut command = Command::new("apt-get");
-            command.args(words).args(["-qq", "-o", DPKG_LOCK_WAIT]);
-            command.arg("-o").arg(setting("Dir::State::lists", &lists));
-            command.arg("-o").arg(setting("Dir::Cache", &cache));
-            command.env("DEBIAN_FRONTEND", "noninteractive");
-            command
-        };
-        tools::run(&mut apt_get(&["update"]))?;
-        tools::run(apt_get(&["install", "-y", "--no-install-recommends"]).args(packages))?;
-        files::remove(&own)
-    }
-
     /// The stamp is written last, so that an interrupted installation starts again from nothing.
     fn install_python_packages(&self) -> Result<(), String> {
         let requirements = self.root.join(PYTHON_REQUIREMENTS);
@@ -489,6 +500,13 @@ impl Toolbox {
     fn advice(&self, install: Install) -> String {
         match install {
             Install::Debian(packages) => format!("apt-get install {}", packages.join(" ")),
+            Install::Unpacked(packages) => {
+                format!(
+                    "apt-get download {}, and dpkg -x each into {}",
+                    packages.join(" "),
+                    self.unpacked().display()
+                )
+            }
             Install::PyPi => {
                 let venv = self.venv();
                 // The copy of the requirements is the stamp.
@@ -543,13 +561,6 @@ fn plan<'a>(
     if refused.is_empty() { Ok(missing.iter().map(|row| row.install).collect()) } else { Err(refused) }
 }
 
-/// Returns an apt setting that names a directory.
-fn setting(name: &str, directory: &Path) -> OsString {
-    let mut setting = OsString::from(format!("{name}="));
-    setting.push(directory);
-    setting
-}
-
 pub(crate) fn is_root() -> bool {
     tools::output(Command::new("id").arg("-u")).is_ok_and(|id| id.trim() == "0")
 }
@@ -592,7 +603,8 @@ mod tests {
                 "java",
                 "Python 3 with venv",
                 "chromium",
-                "npm"
+                "npm",
+                "curl"
             ]
         );
     }

@@ -154,7 +154,11 @@ pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
     let key_of = key_of.map_err(|_| invalid(key, "holds no PEM key without a password"))?;
     let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key_of));
-    config.map_err(|error| invalid(key, &format!("does not fit the certificate: {error}")))
+    let mut config =
+        config.map_err(|error| invalid(key, &format!("does not fit the certificate: {error}")))?;
+    // The first that a client offers is chosen, so only those get HTTP/2 that know nothing else, such as gRPC's.
+    config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
+    Ok(config)
 }
 
 /// Reads the certificates in a PEM file. There is at least one.

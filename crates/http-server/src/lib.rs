@@ -1,10 +1,11 @@
-//! A server for HTTP/1.1. It limits the number of connections, can use TLS, and lets responses finish when it
+//! A server for HTTP/1.1, and for HTTP/2 if the caller wants that. It limits the number of connections, can use TLS, and lets responses finish when it
 //! ends.
 //!
 //! The caller answers the requests, and decides who may send them. [`is_this_machine`] checks whether a
 //! request was meant for this machine.
 
 mod host;
+mod http2;
 mod idle;
 mod places;
 mod server;

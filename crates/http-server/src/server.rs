@@ -5,14 +5,14 @@ use std::error::Error;
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
-use hyper::body::{Body, Incoming};
+use hyper::body::{Body, Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
@@ -20,10 +20,11 @@ use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use crate::http2;
 use crate::idle::{IDLE_MAX, Idle};
 use crate::places::{Places, Seat};
 use crate::socket::Socket;
@@ -115,6 +116,16 @@ pub struct Server {
     times: Times,
     patience: Patience,
     connections_max: Option<usize>,
+    has_http2: bool,
+}
+
+/// How the requests of HTTP/1.1 on a connection have ended.
+enum Ended {
+    /// The last response was sent whole, and the server goes on.
+    Answered,
+    /// The client speaks HTTP/2, and these are its first bytes.
+    Http2(Bytes),
+    Closed,
 }
 
 impl Server {
@@ -133,6 +144,12 @@ impl Server {
     #[must_use]
     pub fn with_connections_max(self, count: usize) -> Server {
         Server { connections_max: Some(count), ..self }
+    }
+
+    /// Also serves clients that begin with HTTP/2. They may have as many requests open as there may be connections.
+    #[must_use]
+    pub fn with_http2(self) -> Server {
+        Server { has_http2: true, ..self }
     }
 
     /// Whether the process reads the bytes of responses, to encrypt them. A [`host::Sendable`] is not for that.
@@ -166,6 +183,7 @@ impl Server {
     {
         let mut ending = watch::Sender::new(false);
         let mut places = Places::new(self.connections_max.unwrap_or(CONNECTIONS_MAX));
+        let of_http2 = self.has_http2.then(|| Arc::new(Semaphore::new(places.count_max())));
         let mut stop = pin!(stop);
         loop {
             let next = async {
@@ -190,7 +208,7 @@ impl Server {
                 (self.clone(), answer.clone(), Seat::default());
             seat.note_idle(true);
             let (socket, ending) = (Impatient::new(socket, seat.clone(), patience), ending.subscribe());
-            let answer = move |request| answer(request, peer);
+            let answer = (move |request| answer(request, peer), of_http2.clone());
             places.spawn(seat.clone(), async move {
                 if let Some(tls) = tls {
                     // A client without TLS, or with too slow a handshake, is disconnected.
@@ -213,8 +231,8 @@ impl Server {
 
 /// Serves one connection to its end.
 async fn talk<A, F, B>(
-    mut socket: impl AsyncRead + AsyncWrite + Unpin + Send,
-    answer: A,
+    mut socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    (answer, of_http2): (A, Option<Arc<Semaphore>>),
     (times, seat): (Times, Seat),
     mut ending: watch::Receiver<bool>,
 ) where
@@ -222,24 +240,30 @@ async fn talk<A, F, B>(
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    if answer_all(&mut socket, answer, (times, seat), &mut ending).await {
-        // A socket that is closed with unread bytes resets the connection. A client that is still sending a refused
-        // request would then see a broken pipe, and not the refusal.
-        let rest = async { copy(&mut socket, &mut sink()).await };
-        tokio::select! {
-            _ = ending.wait_for(|is_ending| *is_ending) => {}
-            _ = tokio::time::timeout(LINGER_MAX, rest) => {}
+    match (answer_all(&mut socket, &answer, (&times, &seat), &mut ending).await, of_http2) {
+        (Ended::Http2(begun), Some(places)) => {
+            Box::pin(http2::talk((socket, begun), (answer, places), (times, seat), ending)).await;
         }
+        (Ended::Answered, _) => {
+            // A socket that is closed with unread bytes resets the connection. A client that is still sending a refused
+            // request would then see a broken pipe, and not the refusal.
+            let rest = async { copy(&mut socket, &mut sink()).await };
+            tokio::select! {
+                _ = ending.wait_for(|is_ending| *is_ending) => {}
+                _ = tokio::time::timeout(LINGER_MAX, rest) => {}
+            }
+        }
+        (Ended::Http2(_) | Ended::Closed, _) => {}
     }
 }
 
-/// Answers the requests of a connection. Returns true if the last response was sent whole, and the server goes on.
+/// Answers the requests of a connection.
 async fn answer_all<A, F, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send,
-    answer: A,
-    (times, seat): (Times, Seat),
+    answer: &A,
+    (times, seat): (&Times, &Seat),
     ending: &mut watch::Receiver<bool>,
-) -> bool
+) -> Ended
 where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
@@ -249,20 +273,19 @@ where
     let service = service_fn(|request| {
         asked.notify_one();
         seat.note_idle(false);
-        let (began, times) = (Instant::now(), &times);
+        let began = Instant::now();
         answer(request).map(move |answer| {
             times.note(began.elapsed());
             Ok::<_, Infallible>(answer)
         })
     });
     let idle = Idle::new(seat.clone());
-    let connection = http1::Builder::new()
+    let mut connection = http1::Builder::new()
         .timer(idle.clone())
         .header_read_timeout(IDLE_MAX)
         .max_header_size(HEAD_BYTES_MAX)
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
-    let mut connection = pin!(connection);
     let may_end = pin!(async {
         tokio::select! {
             _ = ending.wait_for(|is_ending| *is_ending) => {}
@@ -271,15 +294,19 @@ where
         let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
     });
     // The timer is moved first, so the connection sees a deadline that the timer has passed.
-    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), connection.as_mut()).await {
-        return ended.err().is_none_or(|error| error.is_parse());
+    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), &mut connection).await {
+        return match ended {
+            Err(error) if error.is_parse_version_h2() => Ended::Http2(connection.into_parts().read_buf),
+            Err(error) if !error.is_parse() => Ended::Closed,
+            _ => Ended::Answered,
+        };
     }
-    connection.as_mut().graceful_shutdown();
+    Pin::new(&mut connection).graceful_shutdown();
     // A client that went away needs no answer.
     tokio::select! {
         biased;
         never = idle.keep_waking() => match never {},
-        _gone = connection => false,
+        _gone = connection => Ended::Closed,
     }
 }
 
@@ -298,7 +325,7 @@ mod tests {
         let seat = Seat::default();
         talk(
             Impatient::new(socket, seat.clone(), Patience::default()),
-            answer,
+            (answer, None),
             (Times::default(), seat),
             ending,
         )

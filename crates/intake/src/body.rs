@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use encoding_rs::UTF_8;
 
+use crate::each::Each;
 use crate::error::{Error, size};
 use crate::format::{Declared, Format};
 use crate::packing::Packing;
@@ -23,6 +24,16 @@ pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Cow<'_
     }
     // The digest of an append with an idempotency key covers the last line feed too.
     Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
+}
+
+/// Returns the elements of the batches in some lines, each on a line.
+///
+/// # Errors
+/// [`Error::Broken`] if a line has no such batch; [`Error::TooLarge`] if the result has more than `bytes_max`.
+pub fn elements(lines: &[u8], each: &Each, bytes_max: usize) -> Result<Vec<u8>, Error> {
+    let mut records =
+        Records::open(lines, Format::JsonOrLines.into(), lines.len())?.unwrapping(each.clone(), bytes_max)?;
+    write_all(&mut records, lines.len(), bytes_max)
 }
 
 /// Returns whether a body has a usual JSON record on each line already, so that nothing needs to be copied.

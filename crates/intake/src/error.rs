@@ -31,3 +31,10 @@ impl std::error::Error for Error {}
 pub(crate) fn size(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
 }
+
+/// Returns the note about the first record with bytes that are no character.
+pub(crate) fn not_utf8(line: u64) -> String {
+    format!(
+        "line {line} is the first with bytes that are no UTF-8: the table shows U+FFFD for them, and keeps them in _raw"
+    )
+}

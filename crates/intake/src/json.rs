@@ -1,5 +1,7 @@
 //! `Json`: divides JSON into records. Each value at the top is one, and an array there gives one for each element.
 
+use std::borrow::Cow;
+
 use crate::error::Error;
 use crate::plain::object_len;
 use crate::value::{Expected, compact, pass_value};
@@ -19,6 +21,8 @@ pub(crate) struct Json {
     has_bare_element: bool,
     /// The line on which the last value at the top ended, and whether that value ended with a bracket.
     last: Option<(u64, bool)>,
+    /// The first line with bytes that are no UTF-8. Its record keeps them.
+    pub(crate) first_not_utf8: Option<u64>,
     closers: Vec<u8>,
     compacted: Vec<u8>,
 }
@@ -37,7 +41,7 @@ impl Json {
             return window.expect_sound(0).map(|()| None);
         }
         window.begin();
-        let (line, column) = (window.line(), window.column());
+        let line = window.line();
         let plain_len = object_len(window.ahead());
         match plain_len {
             Some(len) => window.advance(len),
@@ -46,15 +50,11 @@ impl Json {
         let record = window.record();
         window.expect_sound(record.len())?;
         if !record.is_ascii()
+            && self.first_not_utf8.is_none()
             && let Err(error) = str::from_utf8(record)
         {
             let before = record.get(..error.valid_up_to()).unwrap_or_default();
-            let line = line + memchr::memchr_iter(b'\n', before).count() as u64;
-            let column = memchr::memrchr(b'\n', before)
-                .map_or(column + before.len() as u64, |at| (before.len() - at) as u64);
-            return Err(Error::Broken(format!(
-                "line {line}, column {column}: the text is not in UTF-8, as JSON has to be"
-            )));
+            self.first_not_utf8 = Some(line + memchr::memchr_iter(b'\n', before).count() as u64);
         }
         if self.place == Place::Top {
             self.last = Some((window.line(), record.ends_with(b"}")));
@@ -125,6 +125,20 @@ impl Json {
             )));
         }
         Ok(())
+    }
+}
+
+/// Returns the record of bytes that have to be exactly one object.
+pub(crate) fn one_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
+    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii();
+    if object_len(bytes) == Some(bytes.len()) {
+        return Ok(bytes.into());
+    }
+    let (mut window, mut json) = (Window::new(Box::new(bytes), bytes.len()), Json::default());
+    let first = if bytes.starts_with(b"{") { json.next(&mut window)?.map(<[u8]>::to_vec) } else { None };
+    match first {
+        Some(record) if json.next(&mut window)?.is_none() => Ok(record.into()),
+        _ => Err(Error::Broken("it is not one JSON object".to_owned())),
     }
 }
 

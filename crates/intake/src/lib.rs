@@ -10,21 +10,28 @@
 //! ```
 
 mod body;
+mod bulk;
 mod csv;
+mod each;
 mod error;
 mod format;
 mod guess;
 mod json;
 mod media;
 mod packing;
+pub mod parts;
 mod plain;
 mod records;
+mod text;
 mod value;
 mod window;
 
-pub use crate::body::{lines, push_line};
+pub use crate::body::{elements, lines, push_line};
+pub use crate::bulk::{Action, Batch, Bulk, Item};
+pub use crate::each::Each;
 pub use crate::error::Error;
 pub use crate::format::{Declared, Format};
 pub use crate::media::Media;
 pub use crate::packing::Packing;
 pub use crate::records::{Records, Survey};
+pub use crate::text::push_text;

@@ -1,12 +1,12 @@
 //! A faster check for the usual record: an object on one line that is in memory as a whole. Whatever it does not
 //! accept is left to the general reader, which also says what is wrong.
 
-/// Returns whether there is at least one line, and each is such a record in UTF-8. The last one needs no line feed.
+/// Returns whether there is at least one line, and each is such a record. The last one needs no line feed.
 pub(crate) fn are_lines(bytes: &[u8]) -> bool {
     let mut rest = bytes;
     loop {
         match object_len(rest).and_then(|len| rest.get(len..)) {
-            Some(b"" | b"\n") => return bytes.is_ascii() || str::from_utf8(bytes).is_ok(),
+            Some(b"" | b"\n") => return true,
             Some([b'\n', next @ ..]) => rest = next,
             _ => return false,
         }

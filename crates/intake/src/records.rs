@@ -7,7 +7,8 @@ use encoding_rs::UTF_8;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::csv::{Column, Csv, is_table};
-use crate::error::Error;
+use crate::each::{Each, Unwrapper};
+use crate::error::{Error, not_utf8};
 use crate::format::{Declared, Format};
 use crate::guess;
 use crate::json::{BYTE_ORDER_MARK, Json};
@@ -26,6 +27,7 @@ const HEAD_BYTES: usize = 1 << 10;
 pub struct Records<'a> {
     window: Window<'a>,
     reader: Reader,
+    unwrapper: Option<Unwrapper>,
 }
 
 /// What a first reading has learned about the columns of CSV. A second reading treats all cells of a column alike.
@@ -65,7 +67,7 @@ impl<'a> Records<'a> {
             window.advance(BYTE_ORDER_MARK.len());
         }
         let reader = Reader::choose(&mut window, declared.format)?;
-        Ok(Records { window, reader })
+        Ok(Records { window, reader, unwrapper: None })
     }
 
     /// Uses what an earlier reading of the same input has learned.
@@ -77,16 +79,31 @@ impl<'a> Records<'a> {
         self
     }
 
+    /// Takes each JSON value for a wrapper, and returns the elements of its batch. The limit of [`Records::open`] then holds
+    /// for a wrapper, and this one for a record.
+    ///
+    /// # Errors
+    /// [`Error::Broken`] if the input is no JSON.
+    pub fn unwrapping(self, each: Each, record_bytes_max: usize) -> Result<Records<'a>, Error> {
+        if self.format() != Format::Json && !self.window.ahead().trim_ascii().is_empty() {
+            return Err(Error::Broken(format!("there is no array at {each}: the input is not read as JSON")));
+        }
+        Ok(Records { unwrapper: Some(Unwrapper::new(each, record_bytes_max)), ..self })
+    }
+
     /// Returns the next record, or `None` at the end. It has no line feed.
     ///
     /// # Errors
     /// [`Error::Broken`] with the place of the fault, [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
-        match &mut self.reader {
-            Reader::Json(json) => json.next(&mut self.window),
-            Reader::Csv(csv) => csv.next(&mut self.window),
-            Reader::Lines => next_line(&mut self.window),
+        let Some(unwrapper) = &mut self.unwrapper else { return self.reader.next(&mut self.window) };
+        while !unwrapper.advance()? {
+            let Some(wrapper) = self.reader.next(&mut self.window)? else { return Ok(None) };
+            unwrapper
+                .begin(wrapper)
+                .map_err(|error| Error::Broken(format!("line {}: {error}", self.window.line())))?;
         }
+        Ok(Some(unwrapper.record()))
     }
 
     /// Returns how the input is read: [`Format::Json`], [`Format::Csv`] or [`Format::Lines`].
@@ -110,7 +127,8 @@ impl<'a> Records<'a> {
     pub fn notes(&self) -> Vec<String> {
         match &self.reader {
             Reader::Csv(csv) => csv.notes(),
-            _ => Vec::new(),
+            Reader::Json(json) => json.first_not_utf8.map(not_utf8).into_iter().collect(),
+            Reader::Lines => Vec::new(),
         }
     }
 }
@@ -122,6 +140,14 @@ impl Debug for Records<'_> {
 }
 
 impl Reader {
+    fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
+        match self {
+            Reader::Json(json) => json.next(window),
+            Reader::Csv(csv) => csv.next(window),
+            Reader::Lines => next_line(window),
+        }
+    }
+
     fn choose(window: &mut Window<'_>, format: Format) -> Result<Reader, Error> {
         if format == Format::Json {
             guess::expect_text(window.ahead())?;

@@ -89,7 +89,7 @@ fn values_keep_their_spelling() {
 
 #[test]
 fn broken_json_is_refused_with_its_place() {
-    let cases: [(&[u8], &str); 10] = [
+    let cases: [(&[u8], &str); 9] = [
         (b"{\"a\":1}\n{\"a\":", "line 2, column 6"),
         (b"[{\"a\":1}", "line 1, column 9"),
         (b"[{\"a\":1},]", "line 1, column 10"),
@@ -98,7 +98,6 @@ fn broken_json_is_refused_with_its_place() {
         (b"{\"a\":1},\n{\"a\":2}", "line 1, column 8"),
         (b"{\"a\":01}", "line 1, column 7"),
         (b"{\"a\":\"x\n{\"a\":1}", "line 1, column 8"),
-        (b"{\n \"a\":\"\xe9\"}", "line 2, column 7: the text is not in UTF-8"),
         (b"[1,\"a\"]\n[2,\"b\"]", "line 2: among several"),
     ];
     for (body, place) in cases {
@@ -295,12 +294,11 @@ fn every_column_gets_a_name_of_its_own() {
 
 #[test]
 fn csv_that_would_be_misread_is_refused_with_its_line() {
-    let cases: [(&[u8], &str); 6] = [
+    let cases: [(&[u8], &str); 5] = [
         (b"a,b\r\n\"x\r\ny\",2\r\n\r\n1,2,3\r\n", "line 5: the row has 3 cells"),
         (b"a,b\n1,2\n\"x,2\n3,4\n", "line 3: a quote is not closed"),
         (b"a,b\n\"x,2\n\"y\",4\n", "line 2: a cell goes on"),
         (b"Al,30\nBo,31\n", "line 1: the first row has to name"),
-        (b"a,b\n\xc3\xa9,1\n\xe9,2\n", "line 3: some rows are in UTF-8"),
         (b"{\"a\":1,\"b\":2}\n", "line 1: the input is JSON"),
     ];
     for (body, message) in cases {
@@ -344,7 +342,7 @@ proptest! {
         let mut text = json!([[value]]).to_string().into_bytes();
         let at = 2 + at.index(text.len() - 2);
         text[at] = byte;
-        let is_sound = str::from_utf8(&text).is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok());
+        let is_sound = serde_json::from_str::<serde::de::IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
         prop_assert_eq!(all(&text[..], Format::Json).is_ok(), is_sound);
     }
 

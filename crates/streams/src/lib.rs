@@ -33,7 +33,7 @@ pub use crash::unless_crashed;
 pub use door::consumers::{Commit, CommitGroup, Committed, ForgetGroup, GroupPosition, Join, Leave};
 pub use door::log::KeepForNow;
 pub use door::streams::{Make, Remove, Set};
-pub use door::tables::{AcceptLoss, CancelPins, Erase, Resume};
+pub use door::tables::{AcceptLoss, CancelPins, Erase, Furnish, Resume};
 pub use door::{Change, Needs, Pass, To};
 pub use error::{Answer, Error};
 pub use log::append::{Append, Appended, Form, RECORDS_MAX};

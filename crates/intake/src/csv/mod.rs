@@ -15,7 +15,8 @@ pub(crate) use crate::csv::column::Column;
 use crate::csv::column::{Decimals, Kind};
 use crate::csv::dialect::{Dialect, is_name};
 use crate::csv::row::Rows;
-use crate::error::Error;
+use crate::error::{Error, not_utf8};
+use crate::text::push_text;
 use crate::window::Window;
 
 /// How spreadsheets name a last row that adds up the others.
@@ -35,6 +36,7 @@ pub(crate) struct Csv {
     /// The first line with fewer cells than the header, and the first that repeats the header.
     first_short: Option<u64>,
     first_repeat: Option<u64>,
+    first_not_utf8: Option<u64>,
     /// The line of the last row, if that begins with a word for a total.
     total: Option<u64>,
     /// Whether the header has a space after each delimiter. Then such spaces are no part of the values.
@@ -80,7 +82,7 @@ impl Csv {
         if rows.advance(window)? {
             is_padded =
                 rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
-            header = decode(&rows, &mut charset)?.iter().map(|name| name.trim().to_owned()).collect();
+            header = decode(&rows, &mut charset).0.iter().map(|name| name.trim().to_owned()).collect();
         }
         if let Some(value) = header.iter().find(|name| Cell::of(name).is_data()) {
             return Err(Error::Broken(format!(
@@ -98,6 +100,7 @@ impl Csv {
             titles: dialect.titles,
             first_short: None,
             first_repeat: None,
+            first_not_utf8: None,
             total: None,
             is_padded,
             record: Vec::new(),
@@ -118,7 +121,7 @@ impl Csv {
 
     pub(crate) fn next(&mut self, window: &mut Window<'_>) -> Result<Option<&[u8]>, Error> {
         while self.rows.advance(window)? {
-            let (mut cells, line) = (decode(&self.rows, &mut self.charset)?, self.rows.line);
+            let ((mut cells, is_lossy), line) = (decode(&self.rows, &mut self.charset), self.rows.line);
             if self.is_padded {
                 cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
             }
@@ -149,7 +152,18 @@ impl Csv {
             let is_total =
                 |cell: &Cow<'_, str>| TOTALS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
             self.total = cells.first().is_some_and(is_total).then_some(line);
-            write_object(&mut self.record, &self.columns, &cells, self.decimals);
+            // The record keeps the bytes that are no UTF-8.
+            let bytes = self
+                .rows
+                .cells()
+                .map(|cell| is_lossy.then(|| if self.is_padded { cell.trim_ascii() } else { cell }));
+            self.first_not_utf8 = self.first_not_utf8.or(is_lossy.then_some(line));
+            write_object(
+                &mut self.record,
+                &self.columns,
+                cells.iter().map(AsRef::as_ref).zip(bytes),
+                self.decimals,
+            );
             window.expect_sound(self.record.len())?;
             return Ok(Some(&self.record));
         }
@@ -163,6 +177,7 @@ impl Csv {
                 .then(|| format!("rows above the header are left out as titles: {}", self.titles)),
             (self.charset == Charset::Windows1252)
                 .then(|| "the text is not in UTF-8, and is read as Windows-1252".to_owned()),
+            self.first_not_utf8.map(not_utf8),
             (decimals.has_commas).then(|| "a comma in a number is read as the decimal mark".to_owned()),
             self.total
                 .map(|line| format!("line {line} looks like a total, but it is a record like the others")),
@@ -183,24 +198,24 @@ fn named_delimiter(head: &[u8]) -> Option<u8> {
     }
 }
 
-fn decode<'a>(rows: &'a Rows, charset: &mut Charset) -> Result<Vec<Cow<'a, str>>, Error> {
-    let utf8: Result<Vec<Cow<'a, str>>, _> =
-        rows.cells().map(|cell| str::from_utf8(cell).map(Cow::from)).collect();
-    match (utf8, *charset) {
-        (Ok(cells), _) if cells.iter().all(|cell| cell.is_ascii()) => Ok(cells),
-        (Ok(cells), Charset::Open | Charset::Utf8) => {
+/// Returns the cells of a row, and whether they have U+FFFD for some of their bytes.
+fn decode<'a>(rows: &'a Rows, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
+    if let Ok(cells) =
+        rows.cells().map(|cell| str::from_utf8(cell).map(Cow::from)).collect::<Result<Vec<_>, _>>()
+    {
+        if *charset == Charset::Open && !cells.iter().all(|cell| cell.is_ascii()) {
             *charset = Charset::Utf8;
-            Ok(cells)
         }
-        (Err(_), Charset::Open | Charset::Windows1252) => {
-            *charset = Charset::Windows1252;
-            Ok(rows.cells().map(|cell| WINDOWS_1252.decode_without_bom_handling(cell).0).collect())
-        }
-        _ => Err(Error::Broken(format!(
-            "line {}: some rows are in UTF-8 and some are not: save the whole file as UTF-8",
-            rows.line
-        ))),
+        return (cells, false);
     }
+    let chunks = || rows.cells().flat_map(<[u8]>::utf8_chunks);
+    let letters =
+        chunks().flat_map(|chunk| chunk.valid().chars()).filter(|letter| !letter.is_ascii()).count();
+    if *charset == Charset::Utf8 || letters > chunks().filter(|chunk| !chunk.invalid().is_empty()).count() {
+        return (rows.cells().map(String::from_utf8_lossy).collect(), true);
+    }
+    *charset = Charset::Windows1252;
+    (rows.cells().map(|cell| WINDOWS_1252.decode_without_bom_handling(cell).0).collect(), false)
 }
 
 /// Gives each column a name of its own: `column_3` if it has none, and `name_2` if an earlier one has the same.
@@ -219,13 +234,18 @@ fn distinct_names(header: &[String]) -> Vec<String> {
     (1..).zip(header).map(name_of).collect()
 }
 
-fn write_object(record: &mut Vec<u8>, columns: &[Column], cells: &[Cow<'_, str>], decimals: Decimals) {
+fn write_object<'c>(
+    record: &mut Vec<u8>,
+    columns: &[Column],
+    cells: impl Iterator<Item = (&'c str, Option<&'c [u8]>)>,
+    decimals: Decimals,
+) {
     let quote = |record: &mut Vec<u8>, text: &str| {
         serde_json::to_writer(record, text).expect("a string can be written to memory");
     };
     record.clear();
     record.push(b'{');
-    for (column, cell) in columns.iter().zip(cells) {
+    for (column, (cell, bytes)) in columns.iter().zip(cells) {
         let (kind, bare) = (column.kind(decimals), cell.trim());
         if bare.is_empty() || kind != Kind::Text && Cell::of(bare) == Cell::Missing {
             continue;
@@ -238,6 +258,7 @@ fn write_object(record: &mut Vec<u8>, columns: &[Column], cells: &[Cow<'_, str>]
         match kind {
             Kind::Number(mark) => write_number(record, bare, mark),
             Kind::Boolean => record.extend(bare.bytes().map(|byte| byte.to_ascii_lowercase())),
+            Kind::Text if let Some(bytes) = bytes => push_text(record, bytes),
             Kind::Text => quote(record, cell),
         }
     }

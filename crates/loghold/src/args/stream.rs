@@ -140,6 +140,9 @@ pub(crate) struct AppendArguments {
     /// The format of the input; auto goes by the name of a file, and then by its beginning
     #[arg(long, value_enum, default_value = "auto")]
     pub(crate) format: InputFormat,
+    /// Make a record of each element of the array at this path, such as Records or data.items
+    #[arg(long, value_name = "PATH")]
+    pub(crate) each: Option<intake::Each>,
     /// Give up if the daemon is away or busy for longer than this
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub(crate) patience: Duration,

@@ -67,11 +67,15 @@ impl Tokens {
         is_allowed().then_some(is_allowed)
     }
 
-    /// Returns the rights of the token in a request. Log shippers send it as the password of any user, or as
-    /// a user without a password.
+    /// Returns the rights of the token in a request. Log shippers send it as the password of any user, as
+    /// a user without a password, or as the API key of Elasticsearch.
     pub(super) fn rights(&self, headers: &HeaderMap) -> Option<Arc<Rights>> {
         let (scheme, given) = header(headers, AUTHORIZATION)?.split_once(' ')?;
-        if scheme.eq_ignore_ascii_case("basic") {
+        let is_key = scheme.eq_ignore_ascii_case("apikey");
+        if is_key && let Some(rights) = self.rights_of(given.trim()) {
+            return Some(rights);
+        }
+        if is_key || scheme.eq_ignore_ascii_case("basic") {
             let pair = String::from_utf8(BASE64.decode(given.trim()).ok()?).ok()?;
             let (user, password) = pair.split_once(':')?;
             return self.rights_of(if password.is_empty() { user } else { password });

@@ -33,7 +33,7 @@ impl Change for Append {
         let is_named = stream.is_none_or(|stream| stream.named().is_some());
         if is_named && self.type_no == Envelope::TYPE.0 && self.form != Form::Envelopes {
             return Err(Error::Invalid(format!(
-                "the type {} is kept for the records of Kafka's producers",
+                "the type {} is kept for the records that have an envelope",
                 self.type_no
             )));
         }

@@ -12,6 +12,11 @@ use crate::stream::loss::Losses;
 #[derive(Clone, Copy, Debug)]
 pub struct CancelPins;
 
+/// Makes a stream if there is none, and gives it these pins unless it has had a record. So it never writes rows again, and
+/// needs no answer of the store. The pins that it has already stay.
+#[derive(Clone, Debug)]
+pub struct Furnish(pub Vec<Pin>);
+
 /// Begins to erase the records with these numbers. The erasure is durable when the answer comes, even if the store is away.
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>);
@@ -42,6 +47,18 @@ impl Change for Pin {
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
         pass.in_thread(|stream| stream.pin(self))
+    }
+}
+
+impl Change for Furnish {
+    type Done = ();
+
+    fn needs(&self) -> Needs {
+        Needs { makes_stream: true, ..Needs::default() }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        pass.in_thread(|stream| stream.furnish(self.0))
     }
 }
 

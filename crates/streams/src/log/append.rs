@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use rtrans::{AppendKey, Batch, Level, TransId, TypeNo};
+use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -81,6 +82,33 @@ impl Append {
             return if count <= RECORDS_MAX { Ok(count) } else { Err(too_many()) };
         }
         self.fold(0, |count, _| count + 1)
+    }
+
+    /// Returns how many bytes the body would have if each record were in an envelope like this one.
+    ///
+    /// # Errors
+    /// Those of [`Append::count`].
+    pub fn bytes_in(&self, envelope: &Envelope<'_>) -> Result<usize, Error> {
+        let mut empty = vec![0; 4];
+        envelope.write(&mut empty);
+        Ok(self.body.len() + self.count()? * empty.len())
+    }
+
+    /// Puts each record into an envelope like this one.
+    ///
+    /// # Errors
+    /// Those of [`Append::count`].
+    pub fn enveloped(self, envelope: &Envelope<'_>) -> Result<Append, Error> {
+        let (mut envelope, mut one) = (envelope.clone(), Vec::new());
+        let body = self.fold(Vec::with_capacity(self.bytes_in(&envelope)?), |mut body, record| {
+            envelope.value = Some(record);
+            one.clear();
+            envelope.write(&mut one);
+            body.extend(u32::try_from(one.len()).unwrap_or(u32::MAX).to_le_bytes());
+            body.extend_from_slice(&one);
+            body
+        })?;
+        Ok(Append { type_no: Envelope::TYPE.0, form: Form::Envelopes, body: body.into(), ..self })
     }
 
     pub(crate) fn batch(&self) -> Result<Batch<'_>, Error> {

@@ -154,6 +154,11 @@ impl Stream {
         self.0.own.as_ref().map_or("", |own| &own.named.name)
     }
 
+    /// Returns whether this process has appended a record to it. It waits for nothing.
+    pub fn has_taken_records(&self) -> bool {
+        locked(self.log().flow()).records > 0
+    }
+
     pub(crate) fn named(&self) -> Option<&Named> {
         self.0.own.as_ref().map(|own| &*own.named)
     }

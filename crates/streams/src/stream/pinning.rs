@@ -82,6 +82,20 @@ impl Stream {
         Ok(output.refresh()?)
     }
 
+    pub(crate) fn furnish(&self, pins: Vec<Pin>) -> Result<(), Error> {
+        let Own { named, output } = self.own()?;
+        if self.state(0)?.next.previous().is_none() {
+            named.decide(|card, now_ms| {
+                let known: Vec<String> = card.pins().iter().map(Pin::path).collect();
+                for pin in pins.into_iter().filter(|pin| !known.contains(&pin.path())) {
+                    card.pin(pin, now_ms);
+                }
+            })?;
+            output.wake();
+        }
+        Ok(())
+    }
+
     /// Stops the pins that the table does not have yet, removes their files, and returns them.
     pub(crate) fn cancel_pins(&self) -> Result<Vec<Pin>, Error> {
         let (named, before) = (&self.own()?.named, self.waiting_pins()?);

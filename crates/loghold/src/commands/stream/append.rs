@@ -103,13 +103,16 @@ fn check(arguments: &AppendArguments, notes: &Notes) -> Outcome<Vec<Input>> {
             InputFormat::Lines => Format::Lines,
         };
         let mut meter = Meter::new(notes, "checked");
-        Input::check(path, format, notes, |done, all| meter.show(done, Some(all), String::new))
+        Input::check(path, (format, arguments.each.clone()), notes, |done, all| {
+            meter.show(done, Some(all), String::new);
+        })
     };
     arguments.files.iter().map(|path| check(path)).collect()
 }
 
 async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outcome<Exit> {
     let bytes_all: Option<u64> = inputs.iter().map(Input::bytes).sum();
+    let is_unwrapped = inputs.iter().any(Input::is_unwrapped);
     let batches = start_reading(inputs, client.notes.clone())?;
     let mut meter = Meter::new(&client.notes, "appended").with_bar(bytes_all);
     // The keys of a hasher come from the system's random numbers, so no other run has these keys.
@@ -117,7 +120,7 @@ async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outco
     loop {
         let batches = batches.clone();
         let Some(batch) = in_thread("the reader", move || batches.take()).await?? else {
-            mention_misfits(client, sent.stream).await;
+            mention_misfits(client, sent.stream, is_unwrapped).await;
             return Ok(Exit::Done);
         };
         let (key, body) = (format!("{run}-{}", sent.records), Bytes::from(batch.frames));
@@ -139,13 +142,19 @@ async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outco
 }
 
 /// A header such as `km/h` gets no column. The records are safe, so no failure of this question counts.
-async fn mention_misfits(client: &Client, name: &str) {
+async fn mention_misfits(client: &Client, name: &str, is_unwrapped: bool) {
     let answer = async {
         let answer = client.request(Method::GET, &[name], &[]).timeout(MISFITS_TIME_MAX).send().await.ok()?;
         serde_json::from_slice::<Stream>(&answer.bytes().await.ok()?).ok()
     };
-    if let Some(misfits @ 1..) = answer.await.map(|stream| stream.row.misfits) {
-        let values = counted(misfits, "value");
+    let Some(stream) = answer.await else { return };
+    stream
+        .notes
+        .iter()
+        .filter(|note| !is_unwrapped && note.contains("?each="))
+        .for_each(|note| client.notes.say(note));
+    if stream.row.misfits > 0 {
+        let values = counted(stream.row.misfits, "value");
         client.notes.say(&format!("the table has {values} in _rest or _raw: `loghold stream show` says why"));
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use host::Clock;
-use intake::{Format, Records, Survey};
+use intake::{Each, Format, Records, Survey};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::commands::stream::batches::LENGTH_BYTES;
@@ -20,10 +20,14 @@ use crate::terminal::notes::Notes;
 const HEAD_BYTES_MAX: usize = 8 << 20;
 const HEAD_TIME_MAX: Duration = Duration::from_millis(300);
 
+/// An object that wraps a batch is in memory as a whole, because its other keys may follow the batch.
+const WRAPPER_BYTES_MAX: usize = 1 << 30;
+
 #[derive(Debug)]
 pub(super) struct Input {
     path: PathBuf,
     format: Format,
+    each: Option<Each>,
     /// `None` for a pipe, which can be read only once.
     checked: Option<Checked>,
 }
@@ -47,11 +51,11 @@ impl Input {
     /// Reads a file to its end, and says what its owner should know. A pipe is left as it is.
     pub(super) fn check(
         path: &Path,
-        format: Format,
+        (format, each): (Format, Option<Each>),
         notes: &Notes,
         mut show: impl FnMut(u64, u64),
     ) -> Outcome<Input> {
-        let mut input = Input { path: path.to_owned(), format, checked: None };
+        let mut input = Input { path: path.to_owned(), format, each, checked: None };
         // Opening a named pipe would wait for its writer, and closing it again would end that writer.
         let found = if input.is_stdin() { input.open()?.metadata() } else { path.metadata() };
         let found = found.map_err(|error| input.unreadable(&error))?;
@@ -86,6 +90,10 @@ impl Input {
         self.checked.as_ref().map(|checked| checked.bytes)
     }
 
+    pub(super) fn is_unwrapped(&self) -> bool {
+        self.each.is_some()
+    }
+
     /// Passes each record on, and adds the bytes that it reads to `read`.
     pub(super) fn read(&self, notes: &Notes, read: &Cell<u64>, mut take: impl FnMut(&[u8])) -> Outcome<()> {
         let mut file = self.open()?;
@@ -116,7 +124,7 @@ impl Input {
     fn check_head(&self, head: &[u8], has_ended: bool) -> Outcome<Survey> {
         let bytes = head.chain(Unfinished.take(u64::from(!has_ended)));
         let mut survey = Survey::default();
-        let read = Records::open(bytes, self.format.into(), record_bytes_max()).and_then(|mut records| {
+        let read = self.open_records(bytes).and_then(|mut records| {
             let end = std::iter::from_fn(|| records.next_record().map(|record| record.map(drop)).transpose())
                 .collect();
             survey = records.survey();
@@ -130,7 +138,14 @@ impl Input {
     }
 
     fn records<'a>(&self, bytes: impl Read + 'a) -> Outcome<Records<'a>> {
-        Records::open(bytes, self.format.into(), record_bytes_max()).map_err(|error| self.faulty(&error))
+        self.open_records(bytes).map_err(|error| self.faulty(&error))
+    }
+
+    fn open_records<'a>(&self, bytes: impl Read + 'a) -> Result<Records<'a>, intake::Error> {
+        let Some(each) = self.each.clone() else {
+            return Records::open(bytes, self.format.into(), record_bytes_max());
+        };
+        Records::open(bytes, self.format.into(), WRAPPER_BYTES_MAX)?.unwrapping(each, record_bytes_max())
     }
 
     fn tell(&self, records: &Records<'_>, notes: &Notes) -> Vec<String> {
@@ -147,7 +162,7 @@ impl Input {
                 Some("it is read as CSV; --format lines would keep each line as text")
             }
             Format::Lines if self.format != Format::Lines => Some(
-                "it is no JSON, so each line is a record of text, in the column _raw; for CSV, add --format csv",
+                "it is no JSON, so each line is a record of text, in the column _text; for CSV, add --format csv",
             ),
             _ => None,
         };

@@ -15,6 +15,7 @@ use crate::server::daemon::Daemon;
 use crate::server::http::events::Events;
 use crate::server::http::history::History;
 use crate::server::http::reply::Problem;
+use crate::server::refusals::Sender;
 use crate::server::s3::Rest;
 
 /// The most event streams at the same time.
@@ -66,6 +67,7 @@ impl Api {
             server: daemon
                 .credentials
                 .server(budget)
+                .with_http2()
                 .with_patience(Patience { stall_max: None, is_crowded: Some(Arc::new(is_crowded)) }),
             description,
             events: Events::new(unix_ms()),
@@ -80,6 +82,12 @@ impl Api {
 
     pub(super) fn streams(&self) -> &Streams {
         &self.daemon.streams
+    }
+
+    /// Counts records that were not appended, and tells the operator.
+    pub(super) fn note_refused(&self, stream: &str, sender: &Sender, problem: &Problem) {
+        let said = self.daemon.note_refused(stream, sender, (problem.code, &problem.detail));
+        said.inspect(|said| self.daemon.notes().say(said));
     }
 }
 

@@ -38,17 +38,21 @@ pub(super) struct Call {
 impl Call {
     /// Fails unless the caller has a scope for the stream of the path, or else for everything.
     pub(super) fn expect(&self, scope: Scope) -> Result<(), Problem> {
-        let rights = &self.sender.rights;
-        if allows(rights, scope, self.stream.as_deref()) {
-            return Ok(());
-        }
-        let which = match &self.stream {
-            _ if !rights.has_for_some(scope) => String::new(),
-            Some(stream) => format!(" for the stream {stream}"),
-            None => " for all streams".to_owned(),
-        };
-        Err(Problem::new("no_scope", format!("this needs a token with the scope {}{which}", scope.name())))
+        expect(&self.sender.rights, scope, self.stream.as_deref())
     }
+}
+
+/// Fails unless some rights have a scope for a stream, or else for everything.
+pub(super) fn expect(rights: &Rights, scope: Scope, stream: Option<&str>) -> Result<(), Problem> {
+    if allows(rights, scope, stream) {
+        return Ok(());
+    }
+    let which = match stream {
+        _ if !rights.has_for_some(scope) => String::new(),
+        Some(stream) => format!(" for the stream {stream}"),
+        None => " for all streams".to_owned(),
+    };
+    Err(Problem::new("no_scope", format!("this needs a token with the scope {}{which}", scope.name())))
 }
 
 pub(super) fn allows(rights: &Rights, scope: Scope, stream: Option<&str>) -> bool {

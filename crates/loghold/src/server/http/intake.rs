@@ -6,7 +6,7 @@ use axum::body::Body;
 use budget::Share;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use intake::{Error, Media, Packing};
+use intake::{Each, Error, Media, Packing};
 use streams::Form;
 
 use crate::server::http::api::Api;
@@ -17,6 +17,9 @@ use crate::server::http::reply::Problem;
 
 /// By how much a body is expected to grow when it is unpacked, and by how much each further try allows more.
 const GROWTH: usize = 8;
+
+/// The most memory for what a body is turned into. Its records may repeat what it has only once.
+pub(super) const CONVERTED_BYTES_MAX: usize = 64 << 20;
 
 /// Reads the body of an append to a stream, in any form that [`intake`] knows.
 pub(super) async fn records(
@@ -51,6 +54,22 @@ pub(super) async fn records(
     }
 }
 
+/// Returns the elements of the batches that some records wrap.
+pub(super) async fn elements(
+    api: &Api,
+    (form, body, share): (Form, Bytes, &mut Share),
+    each: Each,
+) -> Result<Bytes, Problem> {
+    if form != Form::Lines {
+        return Err(Problem::invalid("each needs a body of JSON, and this one has another Content-Type"));
+    }
+    let sizes = 2 * body.len()..CONVERTED_BYTES_MAX;
+    convert(api, share, body, sizes, move |lines: &Bytes, limit| {
+        intake::elements(lines, &each, limit).map(Bytes::from)
+    })
+    .await
+}
+
 /// Reads a body, and undoes its `Content-Encoding`. `bytes_max` holds before and after that.
 pub(super) async fn unpacked(
     api: &Api,
@@ -61,23 +80,32 @@ pub(super) async fn unpacked(
     let packing = packing(headers)?;
     let (body, mut share) = body::read(&api.bodies, headers, body, bytes_max).await?;
     let Some(packing) = packing else { return Ok((body, share)) };
-    let sizes = GROWTH * body.len()..bytes_max;
-    let unpack = move |body: &Bytes, limit| packing.unpack(body, limit).map(Bytes::from);
-    let plain = Box::pin(convert(api, &mut share, body, sizes, unpack)).await?;
+    let plain = Box::pin(unpack(api, &mut share, (body, packing), bytes_max)).await?;
     Ok((plain, share))
+}
+
+pub(super) async fn unpack(
+    api: &Api,
+    share: &mut Share,
+    (body, packing): (Bytes, Packing),
+    bytes_max: usize,
+) -> Result<Bytes, Problem> {
+    let sizes = GROWTH * body.len()..bytes_max;
+    convert(api, share, body, sizes, move |body: &Bytes, limit| packing.unpack(body, limit).map(Bytes::from))
+        .await
 }
 
 /// Converts a body whose result has an unknown size, from the expected one to the most that is allowed.
 ///
 /// The memory for each try is taken from the budget first. A try that outgrows it is repeated with more, so no
 /// thread waits for memory, and a small request never takes the share of a large one.
-async fn convert(
+pub(super) async fn convert<T: Send + 'static>(
     api: &Api,
     share: &mut Share,
     body: Bytes,
     sizes: std::ops::Range<usize>,
-    work: impl Fn(&Bytes, usize) -> Result<Bytes, Error> + Copy + Send + 'static,
-) -> Result<Bytes, Problem> {
+    work: impl Fn(&Bytes, usize) -> Result<T, Error> + Clone + Send + 'static,
+) -> Result<T, Problem> {
     let mut limit = sizes.start.max(1).min(sizes.end);
     loop {
         // A compressed body is in memory both unpacked and divided.
@@ -86,7 +114,7 @@ async fn convert(
         let result = if limit.max(body.len()) <= SMALL_BYTES_MAX {
             work(&body, limit)
         } else {
-            let body = body.clone();
+            let (body, work) = (body.clone(), work.clone());
             blocking(move || Ok(work(&body, limit))).await?
         };
         match result {

@@ -69,15 +69,15 @@ pub(super) struct Reading {
     follow: Option<Switch>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 pub(super) struct Appending {
     /// The type of the records
     #[serde(rename = "type")]
-    type_no: Option<TypeNo>,
+    pub(super) type_no: Option<TypeNo>,
     /// Answer when the records are safe: `disk` from a power cut (the default), `os` from the end of the program; `memory` means `os`
-    durability: Option<Safety>,
+    pub(super) durability: Option<Safety>,
     /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
-    behind: Option<Record>,
+    pub(super) behind: Option<Record>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -232,7 +232,14 @@ impl Appending {
         (form, body, share): (Form, Bytes, &mut Share),
         key: Option<String>,
     ) -> Result<Append, Problem> {
-        let append = Append {
+        let append = self.without_memory((form, body), key);
+        api.bodies.grow(share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
+        Ok(append)
+    }
+
+    /// Returns the append of a body whose caller has that memory already.
+    pub(super) fn without_memory(self, (form, body): (Form, Bytes), key: Option<String>) -> Append {
+        Append {
             type_no: self.type_no.map_or(0, |kind| kind.0),
             level: self.durability.map(|level| level.0).unwrap_or_default().into(),
             behind: self.behind.map(|behind| behind.0),
@@ -240,9 +247,7 @@ impl Appending {
             key,
             sequence: None,
             body,
-        };
-        api.bodies.grow(share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
-        Ok(append)
+        }
     }
 }
 

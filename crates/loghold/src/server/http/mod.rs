@@ -2,9 +2,13 @@
 //! probes, a stream of events, and the log.
 
 mod api;
+mod append;
 mod body;
 mod call;
 mod coverage;
+#[expect(clippy::unnecessary_wraps, reason = "all routes have one signature")]
+mod elastic;
+mod envelope;
 mod events;
 mod given;
 mod headers;
@@ -17,12 +21,14 @@ mod log_stream;
 mod memory_metrics;
 mod metrics;
 mod openapi;
+mod otlp;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod overview;
 mod page;
 mod parameters;
 mod permission;
 mod process;
+mod protocol;
 mod query;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod ready;
@@ -38,6 +44,7 @@ mod stream_metrics;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;
 mod upkeep;
+mod wrapped;
 
 use std::sync::Arc;
 use std::time::Duration;

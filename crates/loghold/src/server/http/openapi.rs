@@ -15,7 +15,7 @@ pub(super) fn of(routes: &[Route]) -> Value {
     let mut schemas =
         settings.with(|own| own.definitions_path = "/components/schemas".into()).into_generator();
     let mut paths: BTreeMap<&str, BTreeMap<String, Value>> = BTreeMap::new();
-    for route in routes {
+    for route in routes.iter().filter(|route| !route.is_foreign) {
         paths
             .entry(route.path)
             .or_default()

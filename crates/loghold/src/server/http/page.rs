@@ -38,6 +38,10 @@ const FILES: [(&str, &str, &[u8]); 21] = [
     ("/words.js", JAVASCRIPT, include_bytes!("page/words.js")),
 ];
 
+pub(super) fn has(path: &str) -> bool {
+    FILES.iter().any(|(known, ..)| *known == path)
+}
+
 /// Returns the page's file at this path, if there is one.
 pub(super) fn file(path: &str) -> Option<Response<Body>> {
     let (_, kind, content) = *FILES.iter().find(|(known, ..)| *known == path)?;

@@ -66,6 +66,7 @@ parameter!(Size(u64) = parse_bytes);
 parameter!(Rate(Option<u64>) = rate);
 parameter!(Safety(Durability) = value_of::<Durability>);
 parameter!(Rule(Keep) = Keep::parse);
+parameter!(Batch(intake::Each) = str::parse::<intake::Each>);
 parameter!(Beginning(Start) = start);
 // An id, or a place such as `10.1797897430123456`.
 parameter!(Record(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });

@@ -20,7 +20,7 @@ use crate::server::rights::Scope;
 /// among them, because the others can still be read.
 const NOT_READY: [&str; 4] = ["log_away", "log_failed", "namespace_lost", "certificate_ended"];
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 pub(super) struct Probing {
     /// List all checks, and all current problems
     verbose: Option<Switch>,

@@ -128,6 +128,11 @@ impl Problem {
         Problem { hint: Some(hint.into()), ..self }
     }
 
+    /// Returns all that it says to people, for a protocol that has one text.
+    pub(super) fn message(&self) -> String {
+        self.hint.as_ref().map_or_else(|| self.detail.clone(), |hint| format!("{}; {hint}", self.detail))
+    }
+
     pub(super) fn no_log() -> Problem {
         Problem::new("no_log", "no log is offered here: `loghold serve --log DIR` offers one")
     }

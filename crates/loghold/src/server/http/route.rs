@@ -55,8 +55,10 @@ pub(super) struct Route {
     pub(super) texts: &'static [&'static str],
     /// Whether each call leaves a line in the daemon's output.
     is_destructive: bool,
-    /// Whether a caller who may only read some streams gets an answer about these.
+    /// Whether a caller gets through who has the scope only for some streams. Its function then sees to which.
     is_for_some: bool,
+    /// Whether it belongs to the API of another product. It is then in no description, and passes over unknown parameters.
+    pub(super) is_foreign: bool,
     run: Run,
 }
 
@@ -131,6 +133,7 @@ impl Path {
             texts,
             is_destructive,
             is_for_some: false,
+            is_foreign: false,
             run,
         }
     }
@@ -149,6 +152,10 @@ impl Route {
 
     pub(super) fn for_some(self) -> Route {
         Route { is_for_some: true, ..self }
+    }
+
+    pub(super) fn foreign(self) -> Route {
+        Route { is_for_some: true, is_foreign: true, ..self }
     }
 
     pub(super) fn giving(self, texts: &'static [&'static str]) -> Route {
@@ -191,7 +198,15 @@ impl Route {
         mut head: Parts,
         mut body: Body,
     ) -> Result<BoxFuture<'static, Answer>, Problem> {
-        let of_query = |query| Given::of(query, &self.parameters.0, &self.in_path);
+        let of_query = |query: &str| {
+            if !self.is_foreign {
+                return Given::of(query, &self.parameters.0, &self.in_path);
+            }
+            let is_known = |name: &str| self.parameters.0.contains_key(name) && !self.is_in_path(name);
+            let known: Vec<_> =
+                query.split('&').filter(|pair| pair.split('=').next().is_some_and(is_known)).collect();
+            Given::of(&known.join("&"), &self.parameters.0, &self.in_path)
+        };
         let (mut given, mut stream) = (head.uri.query().map(of_query).transpose()?.unwrap_or_default(), None);
         if !self.in_path.is_empty() {
             // This extractor waits for nothing.
@@ -216,7 +231,8 @@ impl Route {
             sender,
         };
         let is_partial = |scope| {
-            self.is_for_some && !call.sender.rights.has(scope) && call.sender.rights.has_for_some(Scope::Read)
+            let for_some = if scope == Scope::Append { scope } else { Scope::Read };
+            self.is_for_some && !call.sender.rights.has(scope) && call.sender.rights.has_for_some(for_some)
         };
         let partial = self.scope.is_some_and(is_partial).then(|| Arc::clone(&call.sender.rights));
         self.scope.filter(|_| partial.is_none()).map_or(Ok(()), |scope| call.expect(scope))?;

@@ -23,6 +23,7 @@ use crate::server::http::call::Client;
 use crate::server::http::headers::single;
 use crate::server::http::page;
 use crate::server::http::permission::expect_permitted;
+use crate::server::http::protocol::Protocol;
 use crate::server::http::reply::Problem;
 use crate::server::http::route::{Answer, Caller, Route, refusal};
 use crate::server::refusals::Sender;
@@ -51,8 +52,9 @@ impl Router {
         request: Request<Incoming>,
         (client, address): (Client, Option<IpAddr>),
     ) -> impl Future<Output = Response<Body>> + use<> {
-        let (headers, file) = (request.headers(), page::file(request.uri().path()));
-        let is_open = file.is_some() || matches!(request.uri().path(), "/livez" | "/readyz");
+        let (headers, protocol, version) = (request.headers(), Protocol::of(&request), request.version());
+        let is_open = page::has(request.uri().path()) || matches!(request.uri().path(), "/livez" | "/readyz");
+        let file = if protocol == Protocol::Own { page::file(request.uri().path()) } else { None };
         let rights = match client {
             Client::OwnUser => Ok(Rights::all()),
             Client::Anybody => expect_permitted(headers, self.api.daemon.credentials.token.as_ref(), is_open),
@@ -61,25 +63,23 @@ impl Router {
         let forwarded_for =
             header(headers, "x-forwarded-for").and_then(|all| all.rsplit(',').next()?.trim().parse().ok());
         let sender = Sender { rights: rights.clone().unwrap_or_default(), address, forwarded_for };
-        let is_append = request.method() == Method::POST && request.uri().path().ends_with("/records");
+        let is_append = protocol.appended_to(request.method(), request.uri().path()).is_some();
         let append = is_append.then(|| (Arc::clone(&self.api), request.uri().clone(), sender.clone()));
-        let answer = match rights.and_then(|_| admit(&self.api, &request, file)) {
+        let answer = match rights
+            .and_then(|_| protocol.expect_spoken(version))
+            .and_then(|()| admit(&self.api, &request, file))
+        {
             Ok(None) => self.route(request.map(Body::new), Caller(client, sender)),
             Ok(Some(file)) => Box::pin(ready(Ok(file))),
             Err(problem) => refusal(problem),
         };
-        answer.map(|answer| {
-            let mut answer = response(answer);
+        answer.map(move |answer| {
+            let answer = response(answer);
             if let Some(((api, uri, sender), problem)) = append.zip(answer.extensions().get::<Problem>()) {
-                let stream =
-                    uri.path().strip_prefix("/v1/streams/").and_then(|rest| rest.strip_suffix("/records"));
-                let said = api.daemon.note_refused(
-                    stream.unwrap_or_default(),
-                    &sender,
-                    (problem.code, &problem.detail),
-                );
-                said.inspect(|said| api.daemon.notes().say(said));
+                let stream = protocol.appended_to(&Method::POST, uri.path()).unwrap_or_default();
+                api.note_refused(stream, &sender, problem);
             }
+            let mut answer = protocol.translate(answer, version);
             answer.headers_mut().insert(CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
             answer
                 .headers_mut()
@@ -131,7 +131,8 @@ fn matching(routes: Vec<Arc<Route>>, api: &Arc<Api>) -> axum::Router {
     for route in routes {
         by_path.entry(route.path).or_default().push(route);
     }
-    let known = by_path.keys().copied().collect::<Vec<_>>().join(" ");
+    let own = by_path.iter().filter(|(_, routes)| routes.iter().any(|route| !route.is_foreign));
+    let known = own.map(|(path, _)| *path).collect::<Vec<_>>().join(" ");
     let unknown = move |request: Request| {
         ready(
             Problem::new("not_found", format!("there is no {}, but {known}", request.uri().path()))

@@ -1,16 +1,25 @@
 //! All routes of the API.
 
+use ::otlp::Signal::{Logs, Metrics, Traces};
 use hyper::Method;
 
 use crate::reports::query::{ARROW, CSV, PARQUET};
+use crate::server::http::parameters::Nothing;
+use crate::server::http::protocol::GRPC;
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
 use crate::server::http::route::{Path, Route};
-use crate::server::http::{hold, log, metrics, overview, query, ready, settings, streams, upkeep};
+use crate::server::http::{
+    append, elastic, hold, log, metrics, otlp, overview, query, ready, settings, streams, upkeep,
+};
 use crate::server::rights::Scope::{Administer, Append, Monitor, Read};
 
 const APPEND: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
 
 const SEND: &str = "Append records: an object, an array or lines of JSON, which may be packed with gzip or zstd. The first append makes the stream and its table. Either all records are appended or none";
+
+const EXPORT: &str = "Take a request of OpenTelemetry's protocol, as protobuf or JSON, and append a row for each log record, span or data point";
+
+const PROTOBUF: &str = "application/x-protobuf";
 
 const QUERY: &str = "Answer SQL, which is the body, or `sql` in a JSON object beside `parameters`. `Accept` chooses the format";
 
@@ -28,7 +37,7 @@ const RECORDS: &str =
     "Records, one JSON object per line, or as server-sent events for clients that accept only those";
 
 pub(super) fn all() -> Vec<Route> {
-    [of_daemon(), of_streams(), of_hold(), of_log()].into_iter().flatten().collect()
+    [of_daemon(), of_streams(), of_otlp(), of_elastic(), of_hold(), of_log()].into_iter().flatten().collect()
 }
 
 fn get(path: &'static str, what: &'static str) -> Path {
@@ -127,7 +136,7 @@ fn of_streams() -> Vec<Route> {
             .at_once(streams::rows),
         get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),
         Path(Method::POST, "/v1/streams/{stream}/records", Some(Append), SEND)
-            .at_once(streams::append)
+            .at_once(append::append)
             .taking(JSON),
         administer(Method::PUT, "/v1/streams/{stream}/pins", PIN).at_once(streams::pin),
         administer(
@@ -164,6 +173,68 @@ fn of_streams() -> Vec<Route> {
         administer(Method::POST, "/v1/streams/{stream}/truncate", TRUNCATE).at_once(log::truncate),
         administer(Method::PUT, "/v1/streams/{stream}/keep", KEEP).at_once(log::keep),
     ]
+}
+
+fn of_otlp() -> Vec<Route> {
+    let export = |path| Path(Method::POST, path, Some(Append), EXPORT);
+    let over_http = |[logs, traces, metrics]: [&'static str; 3]| {
+        [
+            export(logs).at_once(|call, _: Nothing| otlp::over_http(call, Logs)),
+            export(traces).at_once(|call, _: Nothing| otlp::over_http(call, Traces)),
+            export(metrics).at_once(|call, _: Nothing| otlp::over_http(call, Metrics)),
+        ]
+        .map(|route| route.taking(PROTOBUF).giving(&[PROTOBUF, JSON]).for_some())
+    };
+    let over_grpc = [
+        export(Logs.grpc_path()).at_once(|call, _: Nothing| otlp::over_grpc(call, Logs)),
+        export(Traces.grpc_path()).at_once(|call, _: Nothing| otlp::over_grpc(call, Traces)),
+        export(Metrics.grpc_path()).at_once(|call, _: Nothing| otlp::over_grpc(call, Metrics)),
+    ];
+    let below_stream =
+        ["/v1/streams/{stream}/v1/logs", "/v1/streams/{stream}/v1/traces", "/v1/streams/{stream}/v1/metrics"];
+    let all = [
+        over_http([Logs.path(), Traces.path(), Metrics.path()]),
+        over_http(below_stream),
+        over_grpc.map(|route| route.taking(GRPC).foreign()),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn of_elastic() -> Vec<Route> {
+    let of_shipper = |method: &Method, path| Path(method.clone(), path, Some(Append), "");
+    let mut all = vec![
+        Path(Method::GET, "/", None, "").in_thread(elastic::version),
+        of_shipper(&Method::GET, "/_license").in_thread(elastic::licence),
+        of_shipper(&Method::GET, "/_xpack").in_thread(elastic::licence),
+        of_shipper(&Method::GET, "/_cluster/health").in_thread(elastic::health),
+    ];
+    for method in &[Method::POST, Method::PUT] {
+        all.extend(
+            ["/_bulk", "/{index}/_bulk"]
+                .map(|path| of_shipper(method, path).at_once(elastic::bulk).taking(LINES)),
+        );
+        // The last path has the type of document that rsyslog names by default.
+        let of_documents =
+            ["/{index}/_doc", "/{index}/_doc/{id}", "/{index}/_create/{id}", "/{index}/events"];
+        all.extend(of_documents.map(|path| of_shipper(method, path).at_once(elastic::document).taking(JSON)));
+    }
+    for method in &[Method::GET, Method::POST] {
+        all.extend(
+            ["/_refresh", "/{index}/_refresh"]
+                .map(|path| of_shipper(method, path).in_thread(elastic::refresh)),
+        );
+    }
+    for path in [
+        "/_template/{name}",
+        "/_index_template/{name}",
+        "/_component_template/{name}",
+        "/_ilm/policy/{name}",
+        "/_data_stream/{name}",
+    ] {
+        all.push(of_shipper(&Method::GET, path).in_thread(elastic::template));
+        all.push(of_shipper(&Method::PUT, path).at_once(elastic::put_template).taking(JSON));
+    }
+    all.into_iter().map(Route::foreign).collect()
 }
 
 fn of_log() -> Vec<Route> {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use http_server::header;
 use hyper::body::Incoming;
-use hyper::{Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
 use crate::server::access::Credentials;
 use crate::server::forward::{FORWARDED, Peer};
 use crate::server::http::permission::expect_permitted;
+use crate::server::http::protocol::Protocol;
 use crate::server::http::reply::{PLAIN_METRICS, Problem, text};
 use crate::server::http::stream_metrics::STANDBY_HELP;
 use crate::server::rights::Scope;
@@ -24,16 +25,18 @@ pub(in crate::server) async fn answer(
     request: Request<Incoming>,
     client: Option<IpAddr>,
 ) -> Response<Body> {
+    let (protocol, version) = (Protocol::of(&request), request.version());
     let answer = match request.uri().path() {
         path @ ("/livez" | "/readyz" | "/metrics") => {
             own_answer(path, &request, &credentials, &route.borrow())
         }
+        _ if let Err(problem) = protocol.expect_spoken(version) => Err(problem),
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }
         _ => pass_on(request, client, route).await,
     };
-    answer.unwrap_or_else(|problem| problem.response())
+    protocol.translate(answer.unwrap_or_else(|problem| problem.response()), version)
 }
 
 fn own_answer(
@@ -75,6 +78,7 @@ async fn pass_on(
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
     let (line, _) = connect(route, Port::Operators, Peer::line).await.map_err(unreached)?;
     let mut request = request.map(Body::new);
+    *request.version_mut() = request.version().min(Version::HTTP_11);
     // The address that a proxy before this daemon has added is the one that people want to see.
     if let Some(Ok(client)) =
         client.filter(|_| header(request.headers(), FORWARDED_FOR).is_none()).map(|ip| ip.to_string().parse())

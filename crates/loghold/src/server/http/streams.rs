@@ -6,17 +6,15 @@ use serde::{Deserialize, Serialize};
 use streams::{CancelPins, Erasing, Remove, Resume, Stream, To};
 
 use crate::process::secrets::without_secrets;
-use crate::reports::protocol::Appended;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::http::api::Api;
 use crate::server::http::call::{Call, blocking};
-use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
-use crate::server::http::intake;
-use crate::server::http::log::{Appending, LogReport, bytes_max};
+use crate::server::http::log::LogReport;
 use crate::server::http::parameters::{Count, Nothing, Switch, is_on};
-use crate::server::http::reply::{Created, Json, Problem};
+use crate::server::http::reply::{Json, Problem};
 use crate::server::http::upkeep::ErasingReport;
+use crate::server::http::wrapped;
 use crate::server::rights::Scope;
 
 /// How many rows are sent unless the request says otherwise, and at most.
@@ -202,34 +200,20 @@ fn describe(
     let about = stream.about()?;
     let shape = table.as_ref().ok().and_then(|table| table.shape());
     let failure = table.as_ref().err().map(|error| format!("the table cannot be read: {error}"));
+    let columns = shape.map(Shape::columns).unwrap_or_default();
+    let notes =
+        shape.into_iter().flat_map(|shape| shape.notes_on(stream.name())).chain(wrapped::note(&columns));
     Ok(Json(StreamReport {
         row: StreamRow::of(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: about.id,
         store: without_secrets(&about.store),
-        columns: shape.into_iter().flat_map(Shape::columns).map(ColumnReport::from).collect(),
-        notes: failure.into_iter().chain(shape.into_iter().flat_map(Shape::notes)).collect(),
+        columns: columns.into_iter().map(ColumnReport::from).collect(),
+        notes: failure.into_iter().chain(notes).collect(),
         expire: about.settings.upkeep.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::all_of(&about.settings),
         erasing: erasing.map(ErasingReport::from),
     }))
-}
-
-pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
-    let Call { api, headers, body, client, stream, .. } = call;
-    let appended = async {
-        let (all, key) = (api.streams(), single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
-        all.site().ok_or_else(Problem::no_streams)?;
-        let (form, body, mut share) = intake::records(&api, &headers, body, bytes_max(client)).await?;
-        let append = appending.of(&api, (form, body, &mut share), key).await?;
-        let mut appended =
-            Appended::from(all.change_holding(To::Name(&stream.unwrap_or_default()), append, share).await?);
-        if all.holds_answers() {
-            appended.durability = "bucket".into();
-        }
-        Ok(Created(appended))
-    };
-    appended.await.map_err(Problem::passing)
 }
 
 pub(super) async fn pin(

@@ -118,7 +118,7 @@ async fn stand_by(
         ));
     }
     let (server, shared, end) = (
-        credentials.server(&budget),
+        credentials.server(&budget).with_http2(),
         (Arc::clone(&credentials), route.subscribe()),
         end_of(running.subscribe()),
     );

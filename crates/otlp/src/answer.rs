@@ -1,0 +1,55 @@
+//! The bodies of answers.
+
+use prost::Message;
+use serde_json::json;
+
+use crate::encoding::Encoding;
+use crate::signal::Signal;
+
+/// The items of a request that were not stored, although others were. A client does not send them again.
+#[derive(Clone, PartialEq, Message)]
+pub struct Rejected {
+    /// How many there are.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// What is wrong with the first.
+    #[prost(string, tag = "2")]
+    pub why: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Response {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<Rejected>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Status {
+    #[prost(int32, tag = "1")]
+    code: i32,
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+/// Returns the answer to a request whose rows are stored.
+pub fn success(signal: Signal, encoding: Encoding, rejected: Option<Rejected>) -> Vec<u8> {
+    match (encoding, rejected) {
+        (Encoding::Protobuf, partial_success) => Response { partial_success }.encode_to_vec(),
+        (Encoding::Json, None) => b"{}".to_vec(),
+        (Encoding::Json, Some(Rejected { count, why })) => {
+            let key = signal.choose(["rejectedLogRecords", "rejectedSpans", "rejectedDataPoints"]);
+            json!({ "partialSuccess": { key: count.to_string(), "errorMessage": why } })
+                .to_string()
+                .into_bytes()
+        }
+    }
+}
+
+/// Returns the answer to a request that is refused with this status of HTTP.
+pub fn failure(encoding: Encoding, status: u16, message: &str) -> Vec<u8> {
+    let code = crate::grpc::code_of(status).into();
+    match encoding {
+        Encoding::Protobuf => Status { code, message: message.to_owned() }.encode_to_vec(),
+        Encoding::Json => json!({ "code": code, "message": message }).to_string().into_bytes(),
+    }
+}

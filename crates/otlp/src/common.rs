@@ -1,0 +1,231 @@
+//! The messages that all signals share: values, attributes, resources and scopes.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use intake::push_text;
+use prost::bytes::Bytes;
+use prost::{Message, Oneof};
+use serde::Deserialize;
+
+use crate::json::{self, Binary, Number, Text};
+use crate::object::{Object, close, double, list, plain};
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Resource {
+    #[prost(message, repeated, tag = "1")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+    #[prost(message, repeated, tag = "3")]
+    #[serde(deserialize_with = "json::any")]
+    entity_refs: Vec<Entity>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Entity {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(deserialize_with = "json::text")]
+    schema_url: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::text")]
+    r#type: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    #[serde(deserialize_with = "json::texts")]
+    id_keys: Vec<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    #[serde(deserialize_with = "json::texts")]
+    description_keys: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Scope {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(deserialize_with = "json::text")]
+    name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::text")]
+    version: Bytes,
+    #[prost(message, repeated, tag = "3")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "4")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct KeyValue {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(deserialize_with = "json::text")]
+    key: Bytes,
+    #[prost(message, optional, tag = "2")]
+    value: Option<AnyValue>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(from = "Spelt")]
+pub(crate) struct AnyValue {
+    #[prost(oneof = "Value", tags = "1, 2, 3, 4, 5, 6, 7")]
+    value: Option<Value>,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+enum Value {
+    #[prost(bytes = "bytes", tag = "1")]
+    Text(Bytes),
+    #[prost(bool, tag = "2")]
+    Bool(bool),
+    #[prost(int64, tag = "3")]
+    Int(i64),
+    #[prost(double, tag = "4")]
+    Double(f64),
+    #[prost(message, tag = "5")]
+    Array(Values),
+    #[prost(message, tag = "6")]
+    Map(KeyValues),
+    #[prost(bytes = "bytes", tag = "7")]
+    Bytes(Bytes),
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Values {
+    #[prost(message, repeated, tag = "1")]
+    #[serde(deserialize_with = "json::any")]
+    values: Vec<AnyValue>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct KeyValues {
+    #[prost(message, repeated, tag = "1")]
+    #[serde(deserialize_with = "json::any")]
+    values: Vec<KeyValue>,
+}
+
+/// A value as JSON has it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_field_names, reason = "these are the keys of the protocol")]
+struct Spelt {
+    string_value: Option<Text>,
+    bool_value: Option<bool>,
+    int_value: Option<Number<i64>>,
+    double_value: Option<Number<f64>>,
+    array_value: Option<Values>,
+    kvlist_value: Option<KeyValues>,
+    bytes_value: Option<Binary>,
+}
+
+impl From<Spelt> for AnyValue {
+    fn from(spelt: Spelt) -> AnyValue {
+        let all = [
+            spelt.string_value.map(|text| Value::Text(text.0)),
+            spelt.bool_value.map(Value::Bool),
+            spelt.int_value.map(|number| Value::Int(number.0)),
+            spelt.double_value.map(|number| Value::Double(number.0)),
+            spelt.array_value.map(Value::Array),
+            spelt.kvlist_value.map(Value::Map),
+            spelt.bytes_value.map(|bytes| Value::Bytes(bytes.0)),
+        ];
+        AnyValue { value: all.into_iter().flatten().next() }
+    }
+}
+
+impl Resource {
+    /// Writes the column that people filter by, which stands near the beginning of a row.
+    pub(crate) fn write_service(&self, row: &mut Object<'_>) {
+        let named = self.attributes.iter().rfind(|pair| pair.key == "service.name");
+        if let Some(AnyValue { value: Some(Value::Text(name)) }) = named.and_then(|pair| pair.value.as_ref())
+        {
+            row.text("service_name", name);
+        }
+    }
+
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        row.attributes("resource", &self.attributes);
+        row.whole("resource_dropped_attributes_count", self.dropped_attributes_count);
+        row.objects("resource_entities", &self.entity_refs, |entity, object| {
+            object.text("type", &entity.r#type);
+            object.text("schema_url", &entity.schema_url);
+            object.list("id_keys", &entity.id_keys, |out, key| push_text(out, key));
+            object.list("description_keys", &entity.description_keys, |out, key| push_text(out, key));
+        });
+    }
+}
+
+impl Scope {
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        row.text("scope_name", &self.name);
+        row.text("scope_version", &self.version);
+        row.attributes("scope_attributes", &self.attributes);
+        row.whole("scope_dropped_attributes_count", self.dropped_attributes_count);
+    }
+}
+
+impl Object<'_> {
+    pub(crate) fn attributes(&mut self, key: &str, all: &[KeyValue]) {
+        if !all.is_empty() {
+            self.entry(key, |out| write_map(out, all));
+        }
+    }
+}
+
+impl AnyValue {
+    /// Writes it as the body of a log record. That is a column of text, so another column says what else it is.
+    pub(crate) fn write_as_body(&self, row: &mut Object<'_>) {
+        let kind = match &self.value {
+            None => return,
+            Some(Value::Text(text)) => return row.entry("body", |out| push_text(out, text)),
+            Some(Value::Bool(_)) => "bool",
+            Some(Value::Int(_)) => "int",
+            Some(Value::Double(_)) => "double",
+            Some(Value::Array(_)) => "array",
+            Some(Value::Map(_)) => "map",
+            Some(Value::Bytes(_)) => "bytes",
+        };
+        let mut json = Vec::new();
+        self.write(&mut json);
+        if json.starts_with(b"\"") {
+            row.entry("body", |out| out.extend_from_slice(&json));
+        } else {
+            row.text("body", &json);
+        }
+        row.text("body_type", kind.as_bytes());
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        match &self.value {
+            None => out.extend_from_slice(b"null"),
+            Some(Value::Text(text)) => push_text(out, text),
+            Some(Value::Bool(is_true)) => plain(out, is_true),
+            Some(Value::Int(number)) => plain(out, number),
+            Some(Value::Double(number)) if number.is_finite() => plain(out, number),
+            Some(Value::Double(number)) => {
+                out.push(b'"');
+                double(out, *number);
+                out.push(b'"');
+            }
+            Some(Value::Array(array)) => list(out, &array.values, |out, value| value.write(out)),
+            Some(Value::Map(map)) => write_map(out, &map.values),
+            Some(Value::Bytes(bytes)) => push_text(out, BASE64.encode(bytes).as_bytes()),
+        }
+    }
+}
+
+fn write_map(out: &mut Vec<u8>, all: &[KeyValue]) {
+    out.push(b'{');
+    for KeyValue { key, value } in all {
+        push_text(out, key);
+        out.push(b':');
+        value.as_ref().unwrap_or(&AnyValue::default()).write(out);
+        out.push(b',');
+    }
+    close(out, b'}');
+}

@@ -1,0 +1,105 @@
+//! Log records, and their rows.
+
+use intake::Error;
+use prost::Message;
+use prost::bytes::Bytes;
+use serde::{Deserialize, Deserializer};
+
+use crate::common::{AnyValue, KeyValue};
+use crate::json;
+use crate::object::Object;
+use crate::request::Request;
+
+const SEVERITIES: [&str; 25] = [
+    "unspecified",
+    "trace",
+    "trace2",
+    "trace3",
+    "trace4",
+    "debug",
+    "debug2",
+    "debug3",
+    "debug4",
+    "info",
+    "info2",
+    "info3",
+    "info4",
+    "warn",
+    "warn2",
+    "warn3",
+    "warn4",
+    "error",
+    "error2",
+    "error3",
+    "error4",
+    "fatal",
+    "fatal2",
+    "fatal3",
+    "fatal4",
+];
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct LogRecord {
+    #[prost(fixed64, tag = "1")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(int32, tag = "2")]
+    #[serde(deserialize_with = "severity")]
+    severity_number: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    #[serde(deserialize_with = "json::text")]
+    severity_text: Bytes,
+    #[prost(message, optional, tag = "5")]
+    body: Option<AnyValue>,
+    #[prost(message, repeated, tag = "6")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "7")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+    #[prost(fixed32, tag = "8")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+    #[prost(bytes = "bytes", tag = "9")]
+    #[serde(deserialize_with = "json::id")]
+    trace_id: Bytes,
+    #[prost(bytes = "bytes", tag = "10")]
+    #[serde(deserialize_with = "json::id")]
+    span_id: Bytes,
+    #[prost(fixed64, tag = "11")]
+    #[serde(deserialize_with = "json::number")]
+    observed_time_unix_nano: u64,
+    #[prost(bytes = "bytes", tag = "12")]
+    #[serde(deserialize_with = "json::text")]
+    event_name: Bytes,
+}
+
+fn severity<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
+    json::choice(from, &SEVERITIES)
+}
+
+pub(crate) fn add(request: &mut Request, record: Bytes) -> Result<(), Error> {
+    request.add(request.decode(record)?, LogRecord::time, LogRecord::write)
+}
+
+impl LogRecord {
+    /// The protocol recommends this choice for a table with one time.
+    fn time(&self) -> u64 {
+        if self.time_unix_nano > 0 { self.time_unix_nano } else { self.observed_time_unix_nano }
+    }
+
+    fn write(&self, row: &mut Object<'_>) {
+        row.text("severity_text", &self.severity_text);
+        row.whole("severity_number", self.severity_number);
+        row.text("event_name", &self.event_name);
+        self.body.iter().for_each(|body| body.write_as_body(row));
+        row.id("trace_id", &self.trace_id);
+        row.id("span_id", &self.span_id);
+        row.attributes("attributes", &self.attributes);
+        row.whole("dropped_attributes_count", self.dropped_attributes_count);
+        row.whole("flags", self.flags);
+        let nanos = row.time("observed_time", self.observed_time_unix_nano);
+        row.whole("observed_nanos", nanos);
+    }
+}

@@ -1,0 +1,283 @@
+//! The four kinds of data points, and their columns.
+
+use prost::Message;
+use prost::bytes::Bytes;
+use serde::Deserialize;
+
+use crate::common::KeyValue;
+use crate::json;
+use crate::object::{Object, double, plain};
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct NumberPoint {
+    #[prost(fixed64, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    start_time_unix_nano: u64,
+    #[prost(fixed64, tag = "3")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(double, optional, tag = "4")]
+    #[serde(deserialize_with = "json::optional")]
+    as_double: Option<f64>,
+    #[prost(message, repeated, tag = "5")]
+    #[serde(deserialize_with = "json::any")]
+    exemplars: Vec<Exemplar>,
+    #[prost(sfixed64, optional, tag = "6")]
+    #[serde(deserialize_with = "json::optional")]
+    as_int: Option<i64>,
+    #[prost(message, repeated, tag = "7")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "8")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct HistogramPoint {
+    #[prost(fixed64, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    start_time_unix_nano: u64,
+    #[prost(fixed64, tag = "3")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(fixed64, tag = "4")]
+    #[serde(deserialize_with = "json::number")]
+    count: u64,
+    #[prost(double, optional, tag = "5")]
+    #[serde(deserialize_with = "json::optional")]
+    sum: Option<f64>,
+    #[prost(fixed64, repeated, tag = "6")]
+    #[serde(deserialize_with = "json::numbers")]
+    bucket_counts: Vec<u64>,
+    #[prost(double, repeated, tag = "7")]
+    #[serde(deserialize_with = "json::numbers")]
+    explicit_bounds: Vec<f64>,
+    #[prost(message, repeated, tag = "8")]
+    #[serde(deserialize_with = "json::any")]
+    exemplars: Vec<Exemplar>,
+    #[prost(message, repeated, tag = "9")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "10")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+    #[prost(double, optional, tag = "11")]
+    #[serde(deserialize_with = "json::optional")]
+    min: Option<f64>,
+    #[prost(double, optional, tag = "12")]
+    #[serde(deserialize_with = "json::optional")]
+    max: Option<f64>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ExponentialPoint {
+    #[prost(message, repeated, tag = "1")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(fixed64, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    start_time_unix_nano: u64,
+    #[prost(fixed64, tag = "3")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(fixed64, tag = "4")]
+    #[serde(deserialize_with = "json::number")]
+    count: u64,
+    #[prost(double, optional, tag = "5")]
+    #[serde(deserialize_with = "json::optional")]
+    sum: Option<f64>,
+    #[prost(sint32, tag = "6")]
+    #[serde(deserialize_with = "json::number")]
+    scale: i32,
+    #[prost(fixed64, tag = "7")]
+    #[serde(deserialize_with = "json::number")]
+    zero_count: u64,
+    #[prost(message, optional, tag = "8")]
+    positive: Option<Buckets>,
+    #[prost(message, optional, tag = "9")]
+    negative: Option<Buckets>,
+    #[prost(uint32, tag = "10")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+    #[prost(message, repeated, tag = "11")]
+    #[serde(deserialize_with = "json::any")]
+    exemplars: Vec<Exemplar>,
+    #[prost(double, optional, tag = "12")]
+    #[serde(deserialize_with = "json::optional")]
+    min: Option<f64>,
+    #[prost(double, optional, tag = "13")]
+    #[serde(deserialize_with = "json::optional")]
+    max: Option<f64>,
+    #[prost(double, tag = "14")]
+    #[serde(deserialize_with = "json::number")]
+    zero_threshold: f64,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Buckets {
+    #[prost(sint32, tag = "1")]
+    #[serde(deserialize_with = "json::number")]
+    offset: i32,
+    #[prost(uint64, repeated, tag = "2")]
+    #[serde(deserialize_with = "json::numbers")]
+    bucket_counts: Vec<u64>,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SummaryPoint {
+    #[prost(fixed64, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    start_time_unix_nano: u64,
+    #[prost(fixed64, tag = "3")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(fixed64, tag = "4")]
+    #[serde(deserialize_with = "json::number")]
+    count: u64,
+    #[prost(double, tag = "5")]
+    #[serde(deserialize_with = "json::number")]
+    sum: f64,
+    #[prost(message, repeated, tag = "6")]
+    #[serde(deserialize_with = "json::any")]
+    quantile_values: Vec<Quantile>,
+    #[prost(message, repeated, tag = "7")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "8")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Quantile {
+    #[prost(double, tag = "1")]
+    #[serde(deserialize_with = "json::number")]
+    quantile: f64,
+    #[prost(double, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    value: f64,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Exemplar {
+    #[prost(fixed64, tag = "2")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(double, optional, tag = "3")]
+    #[serde(deserialize_with = "json::optional")]
+    as_double: Option<f64>,
+    #[prost(bytes = "bytes", tag = "4")]
+    #[serde(deserialize_with = "json::id")]
+    span_id: Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    #[serde(deserialize_with = "json::id")]
+    trace_id: Bytes,
+    #[prost(sfixed64, optional, tag = "6")]
+    #[serde(deserialize_with = "json::optional")]
+    as_int: Option<i64>,
+    #[prost(message, repeated, tag = "7")]
+    #[serde(deserialize_with = "json::any")]
+    filtered_attributes: Vec<KeyValue>,
+}
+
+impl NumberPoint {
+    pub(crate) fn time(&self) -> u64 {
+        self.time_unix_nano
+    }
+
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        write_value(row, self.as_double, self.as_int);
+        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+    }
+}
+
+impl HistogramPoint {
+    pub(crate) fn time(&self) -> u64 {
+        self.time_unix_nano
+    }
+
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        write_totals(row, self.count, [self.sum, self.min, self.max]);
+        row.list("bucket_counts", &self.bucket_counts, |out, count| plain(out, count));
+        row.list("explicit_bounds", &self.explicit_bounds, |out, bound| double(out, *bound));
+        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+    }
+}
+
+impl ExponentialPoint {
+    pub(crate) fn time(&self) -> u64 {
+        self.time_unix_nano
+    }
+
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        write_totals(row, self.count, [self.sum, self.min, self.max]);
+        row.always("scale", self.scale);
+        row.always("zero_count", self.zero_count);
+        row.double("zero_threshold", Some(self.zero_threshold));
+        for (buckets, [offset, counts]) in [
+            (&self.positive, ["positive_offset", "positive_bucket_counts"]),
+            (&self.negative, ["negative_offset", "negative_bucket_counts"]),
+        ] {
+            if let Some(buckets) = buckets {
+                row.always(offset, buckets.offset);
+                row.list(counts, &buckets.bucket_counts, |out, count| plain(out, count));
+            }
+        }
+        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+    }
+}
+
+impl SummaryPoint {
+    pub(crate) fn time(&self) -> u64 {
+        self.time_unix_nano
+    }
+
+    pub(crate) fn write(&self, row: &mut Object<'_>) {
+        write_totals(row, self.count, [Some(self.sum), None, None]);
+        row.objects("quantiles", &self.quantile_values, |own, object| {
+            object.double("quantile", Some(own.quantile));
+            object.double("value", Some(own.value));
+        });
+        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &[]);
+    }
+}
+
+fn write_value(row: &mut Object<'_>, double: Option<f64>, int: Option<i64>) {
+    let Some(int) = int else { return row.double("value", double) };
+    row.always("value", int);
+    row.text("value_type", b"int");
+}
+
+fn write_totals(row: &mut Object<'_>, count: u64, totals: [Option<f64>; 3]) {
+    row.always("count", count);
+    for (key, total) in ["sum", "min", "max"].into_iter().zip(totals) {
+        row.double(key, total);
+    }
+}
+
+fn write_shared(
+    row: &mut Object<'_>,
+    attributes: &[KeyValue],
+    (start, flags): (u64, u32),
+    exemplars: &[Exemplar],
+) {
+    row.attributes("attributes", attributes);
+    let nanos = row.time("start_time", start);
+    row.whole("start_nanos", nanos);
+    row.whole("flags", flags);
+    row.objects("exemplars", exemplars, |exemplar, object| {
+        object.whole_time(exemplar.time_unix_nano);
+        write_value(object, exemplar.as_double, exemplar.as_int);
+        object.id("trace_id", &exemplar.trace_id);
+        object.id("span_id", &exemplar.span_id);
+        object.attributes("filtered_attributes", &exemplar.filtered_attributes);
+    });
+}

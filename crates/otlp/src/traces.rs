@@ -1,0 +1,184 @@
+//! Spans, and their rows.
+
+use intake::Error;
+use prost::Message;
+use prost::bytes::Bytes;
+use serde::{Deserialize, Deserializer};
+
+use crate::common::KeyValue;
+use crate::json;
+use crate::object::Object;
+use crate::request::Request;
+
+const KINDS: [&str; 6] = ["unspecified", "internal", "server", "client", "producer", "consumer"];
+const CODES: [&str; 3] = ["unset", "ok", "error"];
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_field_names, reason = "these are the names of the protocol")]
+struct Span {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(deserialize_with = "json::id")]
+    trace_id: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::id")]
+    span_id: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    #[serde(deserialize_with = "json::text")]
+    trace_state: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    #[serde(deserialize_with = "json::id")]
+    parent_span_id: Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    #[serde(deserialize_with = "json::text")]
+    name: Bytes,
+    #[prost(int32, tag = "6")]
+    #[serde(deserialize_with = "kind")]
+    kind: i32,
+    #[prost(fixed64, tag = "7")]
+    #[serde(deserialize_with = "json::number")]
+    start_time_unix_nano: u64,
+    #[prost(fixed64, tag = "8")]
+    #[serde(deserialize_with = "json::number")]
+    end_time_unix_nano: u64,
+    #[prost(message, repeated, tag = "9")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "10")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+    #[prost(message, repeated, tag = "11")]
+    #[serde(deserialize_with = "json::any")]
+    events: Vec<Event>,
+    #[prost(uint32, tag = "12")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_events_count: u32,
+    #[prost(message, repeated, tag = "13")]
+    #[serde(deserialize_with = "json::any")]
+    links: Vec<Link>,
+    #[prost(uint32, tag = "14")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_links_count: u32,
+    #[prost(message, optional, tag = "15")]
+    status: Option<Status>,
+    #[prost(fixed32, tag = "16")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Event {
+    #[prost(fixed64, tag = "1")]
+    #[serde(deserialize_with = "json::number")]
+    time_unix_nano: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::text")]
+    name: Bytes,
+    #[prost(message, repeated, tag = "3")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "4")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Link {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(deserialize_with = "json::id")]
+    trace_id: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::id")]
+    span_id: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    #[serde(deserialize_with = "json::text")]
+    trace_state: Bytes,
+    #[prost(message, repeated, tag = "4")]
+    #[serde(deserialize_with = "json::any")]
+    attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "5")]
+    #[serde(deserialize_with = "json::number")]
+    dropped_attributes_count: u32,
+    #[prost(fixed32, tag = "6")]
+    #[serde(deserialize_with = "json::number")]
+    flags: u32,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(deserialize_with = "json::text")]
+    message: Bytes,
+    #[prost(int32, tag = "3")]
+    #[serde(deserialize_with = "code")]
+    code: i32,
+}
+
+fn kind<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
+    json::choice(from, &KINDS)
+}
+
+fn code<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
+    json::choice(from, &CODES)
+}
+
+pub(crate) fn add(request: &mut Request, span: Bytes) -> Result<(), Error> {
+    request.add(request.decode(span)?.and_then(Span::checked), |span| span.start_time_unix_nano, Span::write)
+}
+
+impl Span {
+    /// A metric that is sent to the path of spans would otherwise pass as one.
+    fn checked(self) -> Result<Span, String> {
+        if self.trace_id.len() != 16 || self.span_id.len() != 8 {
+            return Err("a span needs a trace id of 16 bytes, and a span id of 8".to_owned());
+        }
+        Ok(self)
+    }
+
+    fn write(&self, row: &mut Object<'_>) {
+        row.text("name", &self.name);
+        if self.end_time_unix_nano > 0 {
+            row.always(
+                "duration_ns",
+                i128::from(self.end_time_unix_nano) - i128::from(self.start_time_unix_nano),
+            );
+        }
+        row.word("kind", self.kind, &KINDS);
+        row.word("status_code", self.status.as_ref().map_or(0, |status| status.code), &CODES);
+        self.status.iter().for_each(|status| row.text("status_message", &status.message));
+        row.id("trace_id", &self.trace_id);
+        row.id("span_id", &self.span_id);
+        row.id("parent_span_id", &self.parent_span_id);
+        row.text("trace_state", &self.trace_state);
+        row.attributes("attributes", &self.attributes);
+        row.objects("events", &self.events, Event::write);
+        row.objects("links", &self.links, Link::write);
+        row.whole("dropped_attributes_count", self.dropped_attributes_count);
+        row.whole("dropped_events_count", self.dropped_events_count);
+        row.whole("dropped_links_count", self.dropped_links_count);
+        row.whole("flags", self.flags);
+    }
+}
+
+impl Event {
+    fn write(&self, event: &mut Object<'_>) {
+        event.whole_time(self.time_unix_nano);
+        event.text("name", &self.name);
+        event.attributes("attributes", &self.attributes);
+        event.whole("dropped_attributes_count", self.dropped_attributes_count);
+    }
+}
+
+impl Link {
+    fn write(&self, link: &mut Object<'_>) {
+        link.id("trace_id", &self.trace_id);
+        link.id("span_id", &self.span_id);
+        link.text("trace_state", &self.trace_state);
+        link.attributes("attributes", &self.attributes);
+        link.whole("dropped_attributes_count", self.dropped_attributes_count);
+        link.whole("flags", self.flags);
+    }
+}

@@ -1,0 +1,101 @@
+//! Requests that are broken, misdirected or wasteful. `tests/external/test_otlp.py` compares the rows of sound ones.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
+
+use intake::Error;
+use otlp::{Encoding, Rows, Signal, decode};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+const LIMIT: usize = 64 << 20;
+
+fn field(number: u8, content: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![number << 3 | 2];
+    prost::encode_length_delimiter(content.len(), &mut bytes).unwrap();
+    [bytes, content.to_vec()].concat()
+}
+
+/// Returns a request with one resource and one scope.
+fn request(resource: &[u8], items: &[Vec<u8>]) -> Vec<u8> {
+    let items: Vec<u8> = items.iter().flat_map(|item| field(2, item)).collect();
+    field(1, &[field(2, &items), field(1, resource)].concat())
+}
+
+fn logs(body: Vec<u8>, limit: usize) -> Result<Rows, Error> {
+    decode(Signal::Logs, Encoding::Protobuf, &body.into(), limit)
+}
+
+fn from_json(signal: Signal, body: &Value) -> Result<Rows, Error> {
+    decode(signal, Encoding::Json, &body.to_string().into(), LIMIT)
+}
+
+#[test]
+fn an_item_that_cannot_be_read_costs_only_itself() {
+    let (sound, many) = (field(3, b"caf\xe9"), field(6, b"").repeat(100_001));
+    let deep = field(5, &(0..200).fold(Vec::new(), |inner, _| field(5, &field(1, &inner))));
+    let rows =
+        logs(request(b"", &[vec![0xff], sound, many, deep, field(3, &vec![b'x'; 5 << 20])]), LIMIT).unwrap();
+    assert_eq!(
+        (&rows.lines[..], rows.rejected.unwrap().count),
+        (&b"{\"severity_text\":\"caf\xe9\"}\n"[..], 4)
+    );
+    assert!(matches!(logs(request(b"", &[vec![0xff]]), LIMIT), Err(Error::Broken(_))));
+}
+
+#[test]
+fn what_would_take_much_memory_asks_for_it_first() {
+    let resource = field(1, &[field(1, b"k"), field(2, &field(1, &[b'x'; 1000]))].concat());
+    for body in [request(&resource, &vec![Vec::new(); 2000]), request(b"", &[field(6, b"").repeat(10_000)])] {
+        assert!(matches!(logs(body.clone(), 1 << 20), Err(Error::TooLarge(_))));
+        assert!(logs(body, 8 << 20).unwrap().rejected.is_none());
+    }
+}
+
+#[test]
+fn json_for_another_path_is_refused_and_unknown_keys_beside_the_signal_are_not() {
+    let said = |body| from_json(Signal::Logs, &body).unwrap_err().to_string();
+    assert!(said(json!({ "resourceSpans": [] })).ends_with("/v1/traces"));
+    assert!(said(json!({ "message": "hello" })).ends_with("/v1/streams/NAME/records"));
+    for body in
+        [json!({}), json!({ "resourceLogs": null, "later": 1 }), json!({ "resourceLogs": [{ "later": [] }] })]
+    {
+        assert!(from_json(Signal::Logs, &body).unwrap().lines.is_empty());
+    }
+}
+
+#[test]
+fn json_may_spell_numbers_and_absent_fields_in_any_way() {
+    let record = json!({ "timeUnixNano": 1_772_357_400_000_000_123_u64, "severityNumber": "9", "flags": 1.0, "traceId": "AB", "spanId": null,
+        "body": null, "attributes": [{ "key": "n", "value": { "intValue": "-9007199254740993" } }, { "key": "x", "value": { "doubleValue": "NaN" } }] });
+    let rows = from_json(
+        Signal::Logs,
+        &json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": [record] }], "resource": null }] }),
+    )
+    .unwrap();
+    let wanted = json!({ "time": "2026-03-01T09:30:00.000000Z", "nanos": 123, "severity_number": 9, "flags": 1, "trace_id": "ab",
+        "attributes": { "n": -9_007_199_254_740_993_i64, "x": "NaN" } });
+    assert_eq!(serde_json::from_slice::<Value>(&rows.lines).unwrap(), wanted);
+}
+
+fn messages() -> impl Strategy<Value = Vec<u8>> {
+    prop::collection::vec(prop::sample::select(&b"\0\x01\x08\x10\x18\"\\\n"[..]), 0..3).prop_recursive(
+        5,
+        40,
+        4,
+        |inner| {
+            prop::collection::vec((1..14_u8, inner), 0..4)
+                .prop_map(|all| all.iter().flat_map(|(number, content)| field(*number, content)).collect())
+        },
+    )
+}
+
+proptest! {
+    #[test]
+    fn any_fields_give_a_refusal_or_an_object_on_each_line(items in prop::collection::vec(messages(), 1..4)) {
+        for rows in Signal::ALL.into_iter().filter_map(|signal| decode(signal, Encoding::Protobuf, &request(b"", &items).into(), LIMIT).ok()) {
+            for line in String::from_utf8_lossy(&rows.lines).lines() {
+                prop_assert!(serde_json::from_str::<Value>(line).is_ok_and(|row| row.is_object()), "{line}");
+            }
+        }
+    }
+}
