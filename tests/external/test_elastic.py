@@ -21,6 +21,9 @@ def test_the_python_client_needs_only_the_address(daemon: Daemon) -> None:
     with elasticsearch.Elasticsearch(f"http://{ADDRESS}", http_compress=True) as client:
         assert client.ping() and client.info()["version"]["number"] and client.cluster.health()["status"] == "green"
         assert client.indices.put_index_template(name="app", index_patterns=["app-*"])["acknowledged"]
+        assert client.indices.exists(index="app") and client.indices.create(index="app")["acknowledged"]
+        with pytest.raises(elasticsearch.BadRequestError, match="no ingest pipeline"):
+            client.indices.put_index_template(name="app", index_patterns=["app-*"], template={"settings": {"index.default_pipeline": "redact"}})
         sent: list[dict[str, Any]] = [{"_index": f"app-2026.03.{1 + n % 2:02}", "n": n, "user": {"name": f"Zoë {n}"}} for n in range(1200)]
         assert elasticsearch.helpers.bulk(client, sent, refresh="wait_for") == (1200, [])
         assert client.index(index="app", id="a/1", document={"n": 1200})["_id"] == "a/1"
@@ -33,6 +36,7 @@ def test_the_python_client_needs_only_the_address(daemon: Daemon) -> None:
     assert rows("SELECT _index, n, app.user FROM app WHERE n < 1200 ORDER BY _record") == sent
     assert rows("SELECT _id FROM app WHERE n >= 1200 ORDER BY n") == [{"_id": "a/1"}, {"_id": None}]
     assert "<html" in daemon.ask("/", Accept="*/*")
+    assert [daemon.open("/mistyped", method).status for method in ("GET", "PUT")] == [404, 404]
 
 
 def test_each_item_has_an_outcome_of_its_own(idle: Daemon) -> None:

@@ -160,7 +160,8 @@ def test_values_of_each_type_and_bad_characters_arrive(daemon: Daemon) -> None:
     post(daemon, "/v1/logs", rb'{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"cut \ud83d"}}]}]}]}', kind=JSON)
     shown = '{"a.b":[false,-9223372036854775808,1.0,"/w==","",null]}'
     found = rows("SELECT body, body_type, attributes, event_name FROM otel_logs ORDER BY _record")
-    assert [list(row.values()) for row in found] == [[shown, "map", f'{{"k":{shown}}}', None], ["caf\ufffd", None, None, None], ["cut \ufffd", None, None, None]]
+    repaired = [[text, None, None, None] for text in ("caf\ufffd", "cut \ufffd")]
+    assert [list(row.values()) for row in found] == [[shown, "map", f'{{"k":{shown}}}', None], *repaired]
 
 
 def test_a_partial_success_and_a_refusal_have_the_forms_of_the_protocol(daemon: Daemon) -> None:

@@ -92,17 +92,37 @@ impl Bulk {
     /// Why a document is refused that asks for an ingest pipeline. That may have been meant to remove secrets.
     pub const NO_PIPELINE: &str = "Loghold runs no ingest pipeline: send the documents without one";
 
+    /// Returns whether the settings of a template or an index name an ingest pipeline for its documents.
+    pub fn sets_pipeline(settings: &[u8]) -> bool {
+        let names_one = |key: &str| {
+            memchr::memmem::find_iter(settings, key).any(|at| {
+                let value = settings
+                    .get(at + key.len()..)
+                    .and_then(|rest| rest.trim_ascii_start().strip_prefix(b":"));
+                value
+                    .and_then(|value| value.trim_ascii_start().strip_prefix(b"\""))
+                    .is_some_and(|name| !name.starts_with(b"_none\""))
+            })
+        };
+        names_one("default_pipeline\"") || names_one("final_pipeline\"")
+    }
+
     /// Reads the body of `_bulk`. `index` is the one in the path.
     ///
     /// # Errors
     /// [`Error::Broken`] if the line of an action cannot be read; [`Error::TooLarge`] beyond `bytes_max` of memory.
     pub fn read(body: &[u8], index: Option<&str>, bytes_max: usize) -> Result<Bulk, Error> {
-        let (mut bulk, mut lines) = (Bulk::default(), (1..).zip(body.split(|byte| *byte == b'\n')));
+        let (mut bulk, mut lines) =
+            (Bulk::default(), (1..).zip(body.split(|byte| *byte == b'\n')).peekable());
         while let Some((number, line)) = lines.find(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {
             let last = bulk.items.last().map(|item| &item.index);
             let head = Head::read(line, index, last)
                 .map_err(|why| Error::Broken(format!("line {number}: {why}")))?;
-            let document = if head.action == Action::Delete { None } else { lines.next() };
+            let is_after_blank =
+                std::iter::from_fn(|| lines.next_if(|(_, line)| line.trim_ascii().is_empty())).count() > 0;
+            // A blank line stands for an empty document if the next action follows it.
+            let is_document = |line: &[u8]| !is_after_blank || Head::read(line, Some(""), None).is_err();
+            let document = lines.next_if(|(_, line)| head.action != Action::Delete && is_document(line));
             bulk.add(head, document.map_or(b"", |(_, line)| line));
             if bulk.bytes > bytes_max {
                 return Err(Error::TooLarge(format!(
@@ -180,11 +200,9 @@ impl Head {
                 .to_owned()
         };
         let line = one_object(line).map_err(|_| wrong())?;
-        let mut all = entries(&line);
-        let entry = all
-            .next()
-            .filter(|entry| entry.value.starts_with(b"{") && all.next().is_none())
-            .ok_or_else(wrong)?;
+        // winston-elasticsearch counts its attempts beside the action.
+        let mut all = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
+        let entry = all.next().filter(|_| all.next().is_none()).ok_or_else(wrong)?;
         let action = Action::ALL.into_iter().find(|action| entry.is(action.name())).ok_or_else(wrong)?;
         let (mut index, mut id, mut has_pipeline) = (None, None, false);
         for part in entries(entry.value).filter(|part| part.value != b"null") {
@@ -294,6 +312,18 @@ mod tests {
             [("a", "{\"a\": 1}\n{\"index\":{}}\n"), ("b", "{\"_id\":\"7\",\"_index\":\"b-2026.03.01\"}\n")]
         );
         assert!(matches!(Bulk::read(body.as_bytes(), Some("a"), 1000), Err(Error::TooLarge(_))));
+    }
+
+    #[test]
+    fn blank_lines_and_keys_beside_an_action_are_passed_over() {
+        let body =
+            "{\"index\":{},\"attempts\":0}\n\n{\"n\":7}\n{\"index\":{}}\n\n{\"index\":{}}\n{\"n\":8}\n";
+        let bulk = Bulk::read(body.as_bytes(), Some("a"), 1 << 20).unwrap();
+        assert_eq!(
+            bulk.items.iter().map(|item| item.record.is_ok()).collect::<Vec<_>>(),
+            [true, false, true]
+        );
+        assert_eq!(bulk.batches[0].lines, b"{\"n\":7}\n{\"n\":8}\n");
     }
 
     #[test]

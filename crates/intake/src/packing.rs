@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use flate2::read::MultiGzDecoder;
+use flate2::read::{MultiGzDecoder, ZlibDecoder};
 
 use crate::error::{Error, size};
 
@@ -13,6 +13,8 @@ pub enum Packing {
     Gzip,
     /// One or more frames of Zstandard.
     Zstd,
+    /// The format of zlib, which HTTP and gRPC call `deflate`.
+    Deflate,
 }
 
 /// Names the compression in the errors of a decoder.
@@ -30,8 +32,9 @@ impl Packing {
             [] => Ok(None),
             ["gzip" | "x-gzip"] => Ok(Some(Packing::Gzip)),
             ["zstd"] => Ok(Some(Packing::Zstd)),
+            ["deflate"] => Ok(Some(Packing::Deflate)),
             _ => Err(Error::Unsupported(format!(
-                "a body with the content-encoding {} cannot be read: send gzip, zstd, or no compression",
+                "a body with the content-encoding {} cannot be read: send gzip, zstd, deflate, or no compression",
                 codings.join(", ")
             ))),
         }
@@ -66,6 +69,7 @@ impl Packing {
     pub(crate) fn reader<'a>(self, packed: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Error> {
         Ok(match self {
             Packing::Gzip => Box::new(Unpacking(MultiGzDecoder::new(packed), "gzip")),
+            Packing::Deflate => Box::new(Unpacking(ZlibDecoder::new(packed), "deflate")),
             Packing::Zstd => {
                 let decoder =
                     zstd::Decoder::new(packed).map_err(|error| Error::Unreadable(error.to_string()))?;

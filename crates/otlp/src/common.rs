@@ -7,42 +7,42 @@ use prost::bytes::Bytes;
 use prost::{Message, Oneof};
 use serde::Deserialize;
 
-use crate::json::{self, Binary, Number, Text};
+use crate::json::{self, Binary, Number, Text, Whole};
 use crate::object::{Object, close, double, list, plain};
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct Resource {
     #[prost(message, repeated, tag = "1")]
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
     #[prost(message, repeated, tag = "3")]
-    #[serde(deserialize_with = "json::any")]
+    #[serde(deserialize_with = "json::any", alias = "entity_refs")]
     entity_refs: Vec<Entity>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Entity {
     #[prost(bytes = "bytes", tag = "1")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "schema_url")]
     schema_url: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     #[serde(deserialize_with = "json::text")]
     r#type: Bytes,
     #[prost(bytes = "bytes", repeated, tag = "3")]
-    #[serde(deserialize_with = "json::texts")]
+    #[serde(deserialize_with = "json::texts", alias = "id_keys")]
     id_keys: Vec<Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "4")]
-    #[serde(deserialize_with = "json::texts")]
+    #[serde(deserialize_with = "json::texts", alias = "description_keys")]
     description_keys: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct Scope {
     #[prost(bytes = "bytes", tag = "1")]
     #[serde(deserialize_with = "json::text")]
@@ -54,12 +54,12 @@ pub(crate) struct Scope {
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "4")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
     #[serde(deserialize_with = "json::text")]
@@ -94,7 +94,7 @@ enum Value {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Values {
     #[prost(message, repeated, tag = "1")]
     #[serde(deserialize_with = "json::any")]
@@ -102,7 +102,7 @@ struct Values {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct KeyValues {
     #[prost(message, repeated, tag = "1")]
     #[serde(deserialize_with = "json::any")]
@@ -111,15 +111,22 @@ struct KeyValues {
 
 /// A value as JSON has it.
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", expecting = "an object")]
 #[expect(clippy::struct_field_names, reason = "these are the keys of the protocol")]
 struct Spelt {
+    #[serde(alias = "string_value")]
     string_value: Option<Text>,
+    #[serde(alias = "bool_value")]
     bool_value: Option<bool>,
-    int_value: Option<Number<i64>>,
+    #[serde(alias = "int_value")]
+    int_value: Option<Whole>,
+    #[serde(alias = "double_value")]
     double_value: Option<Number<f64>>,
+    #[serde(alias = "array_value")]
     array_value: Option<Values>,
+    #[serde(alias = "kvlist_value")]
     kvlist_value: Option<KeyValues>,
+    #[serde(alias = "bytes_value")]
     bytes_value: Option<Binary>,
 }
 
@@ -128,7 +135,7 @@ impl From<Spelt> for AnyValue {
         let all = [
             spelt.string_value.map(|text| Value::Text(text.0)),
             spelt.bool_value.map(Value::Bool),
-            spelt.int_value.map(|number| Value::Int(number.0)),
+            spelt.int_value.map(|number| number.0.map_or_else(Value::Double, Value::Int)),
             spelt.double_value.map(|number| Value::Double(number.0)),
             spelt.array_value.map(Value::Array),
             spelt.kvlist_value.map(Value::Map),
@@ -195,7 +202,7 @@ impl AnyValue {
         if json.starts_with(b"\"") {
             row.entry("body", |out| out.extend_from_slice(&json));
         } else {
-            row.text("body", &json);
+            row.text("body", &with_bare_halves(&json));
         }
         row.text("body_type", kind.as_bytes());
     }
@@ -216,6 +223,31 @@ impl AnyValue {
             Some(Value::Map(map)) => write_map(out, &map.values),
             Some(Value::Bytes(bytes)) => push_text(out, BASE64.encode(bytes).as_bytes()),
         }
+    }
+}
+
+/// Turns the escapes of lone surrogates back into bytes, so that they count as bad characters of the text that has this JSON.
+fn with_bare_halves(json: &[u8]) -> Vec<u8> {
+    let (mut out, mut rest) = (Vec::with_capacity(json.len()), json);
+    loop {
+        let half = rest
+            .strip_prefix(br"\ud")
+            .and_then(|digits| u16::from_str_radix(str::from_utf8(digits.get(..3)?).ok()?, 16).ok());
+        let len = match half {
+            Some(half) => {
+                out.extend([
+                    0xed,
+                    0x80 | (half >> 6).to_le_bytes()[0],
+                    0x80 | (half & 0x3f).to_le_bytes()[0],
+                ]);
+                rest = rest.get(6..).unwrap_or_default();
+                continue;
+            }
+            None if rest.starts_with(b"\\") => 2,
+            None => 1,
+        };
+        let Some(plain) = rest.split_off(..len) else { return out };
+        out.extend_from_slice(plain);
     }
 }
 

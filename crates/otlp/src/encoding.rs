@@ -20,6 +20,17 @@ pub enum Encoding {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Field(pub(crate) u64, pub(crate) &'static str);
 
+impl Field {
+    /// Returns whether an entry has its key, in lower camel case or with underscores.
+    pub(crate) fn is(self, entry: &parts::Entry<'_>) -> bool {
+        let snake = |letter: char| {
+            letter.is_ascii_uppercase().then_some('_').into_iter().chain([letter.to_ascii_lowercase()])
+        };
+        entry.is(self.1)
+            || (entry.key.contains(&b'_') && entry.is(&self.1.chars().flat_map(snake).collect::<String>()))
+    }
+}
+
 impl Encoding {
     /// Reads the value of `Content-Type`.
     ///
@@ -65,7 +76,7 @@ impl Encoding {
             return Err(Error::Broken("the JSON has another value where OTLP has an object".to_owned()));
         }
         for entry in parts::entries(message) {
-            match (fields.iter().position(|field| entry.is(field.1)), entry.value) {
+            match (fields.iter().position(|field| field.is(&entry)), entry.value) {
                 (None, _) | (_, b"null") => {}
                 (Some(place), [b'[', ..]) => {
                     parts::elements(entry.value).try_for_each(|one| take(place, message.slice_ref(one)))?;

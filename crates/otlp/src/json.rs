@@ -1,4 +1,5 @@
-//! Reads the fields of a message from JSON. Any of them may be null, and any number may stand in quotes.
+//! Reads the fields of a message from JSON. Any of them may be null, and any number may stand in quotes. Keys may also have
+//! the underscores of the `.proto` files, as the libraries of protobuf allow.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,6 +16,9 @@ pub(crate) struct Text(pub(crate) Bytes);
 
 /// A number of this type.
 pub(crate) struct Number<T>(pub(crate) T);
+
+/// A whole number. JavaScript also calls those whole that need more than 64 bits.
+pub(crate) struct Whole(pub(crate) Result<i64, f64>);
 
 /// The bytes that a text in Base64 stands for.
 pub(crate) struct Binary(pub(crate) Bytes);
@@ -40,6 +44,13 @@ impl<'de> Deserialize<'de> for Text {
 impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Number<T>, D::Error> {
         parse(<&RawValue>::deserialize(from)?.get().trim_matches('"')).map(Number)
+    }
+}
+
+impl<'de> Deserialize<'de> for Whole {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Whole, D::Error> {
+        let text = <&RawValue>::deserialize(from)?.get().trim_matches('"');
+        parse::<i64, D::Error>(text).map(Ok).or_else(|_| parse(text).map(Err)).map(Whole)
     }
 }
 

@@ -39,16 +39,16 @@ const SEVERITIES: [&str; 25] = [
 ];
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct LogRecord {
     #[prost(fixed64, tag = "1")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(int32, tag = "2")]
-    #[serde(deserialize_with = "severity")]
+    #[serde(deserialize_with = "severity", alias = "severity_number")]
     severity_number: i32,
     #[prost(bytes = "bytes", tag = "3")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "severity_text")]
     severity_text: Bytes,
     #[prost(message, optional, tag = "5")]
     body: Option<AnyValue>,
@@ -56,22 +56,22 @@ struct LogRecord {
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "7")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
     #[prost(fixed32, tag = "8")]
     #[serde(deserialize_with = "json::number")]
     flags: u32,
     #[prost(bytes = "bytes", tag = "9")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(bytes = "bytes", tag = "10")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "span_id")]
     span_id: Bytes,
     #[prost(fixed64, tag = "11")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "observed_time_unix_nano")]
     observed_time_unix_nano: u64,
     #[prost(bytes = "bytes", tag = "12")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "event_name")]
     event_name: Bytes,
 }
 

@@ -26,7 +26,7 @@ const TYPES: [&str; 5] = ["gauge", "sum", "histogram", "exponential_histogram", 
 
 /// A metric without its lists, which may be long.
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Metric {
     #[prost(bytes = "bytes", tag = "1")]
     #[serde(deserialize_with = "json::text")]
@@ -41,13 +41,13 @@ struct Metric {
 
 /// What any kind of metric has besides its points.
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Data {
     #[prost(int32, tag = "2")]
-    #[serde(deserialize_with = "temporality")]
+    #[serde(deserialize_with = "temporality", alias = "aggregation_temporality")]
     aggregation_temporality: i32,
     #[prost(bool, tag = "3")]
-    #[serde(deserialize_with = "json::any")]
+    #[serde(deserialize_with = "json::any", alias = "is_monotonic")]
     is_monotonic: bool,
 }
 
@@ -56,10 +56,9 @@ fn temporality<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
 }
 
 pub(crate) fn add(request: &mut Request, bytes: &Bytes) -> Result<(), Error> {
-    let (encoding, broken) =
-        (request.encoding, |why| Error::Broken(format!("a metric cannot be read: {why}")));
-    let (metric, shared): (Metric, _) =
-        (encoding.decode(bytes.clone()).map_err(broken)?, (request.early.len(), request.late.len()));
+    let (encoding, shared) =
+        (request.encoding, (request.early.len(), request.late.len(), request.broken.clone()));
+    let metric: Metric = request.or_broken(encoding.decode(bytes.clone()), "metric");
     request.expect_room(GROWTH * (metric.name.len() + metric.description.len() + metric.unit.len()))?;
     Object(&mut request.early).text("name", &metric.name);
     Object(&mut request.early).text("unit", &metric.unit);
@@ -69,14 +68,18 @@ pub(crate) fn add(request: &mut Request, bytes: &Bytes) -> Result<(), Error> {
     encoding.each(bytes, &[Field(12, "metadata")], |_, pair| {
         metadata_bytes += GROWTH * pair.len() + VALUE_BYTES * (1 + encoding.count(&pair, VALUES_MAX));
         request.expect_room(metadata_bytes)?;
-        request.decode(pair)?.map(|pair| metadata.push(pair)).map_err(broken)
+        let decoded = request.decode(pair)?;
+        metadata.push(request.or_broken(decoded, "metric"));
+        Ok(())
     })?;
     Object(&mut request.late).attributes("metadata", &metadata);
     drop(metadata);
     let named = request.early.len();
     encoding.each(bytes, &KINDS, |kind, of_kind| {
-        let (data, name): (Data, _) =
-            (encoding.decode(of_kind.clone()).map_err(broken)?, TYPES.get(kind).copied().unwrap_or_default());
+        let (data, name): (Data, _) = (
+            request.or_broken(encoding.decode(of_kind.clone()), "metric"),
+            TYPES.get(kind).copied().unwrap_or_default(),
+        );
         request.early.truncate(named);
         data.write(name, &mut Object(&mut request.early));
         encoding.each(&of_kind, &[Field(1, "dataPoints")], |_, point| match name {
@@ -88,6 +91,7 @@ pub(crate) fn add(request: &mut Request, bytes: &Bytes) -> Result<(), Error> {
     })?;
     request.early.truncate(shared.0);
     request.late.truncate(shared.1);
+    request.broken = shared.2;
     Ok(())
 }
 

@@ -32,8 +32,9 @@ impl Object<'_> {
         }
     }
 
+    /// The protocol calls an id of zeros invalid, and some exporters write it for none.
     pub(crate) fn id(&mut self, key: &str, id: &[u8]) {
-        if !id.is_empty() {
+        if id.iter().any(|byte| *byte > 0) {
             self.entry(key, |out| {
                 let digit = |half: u8| half + if half < 10 { b'0' } else { b'a' - 10 };
                 out.push(b'"');

@@ -9,22 +9,22 @@ use crate::json;
 use crate::object::{Object, double, plain};
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct NumberPoint {
     #[prost(fixed64, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "start_time_unix_nano")]
     start_time_unix_nano: u64,
     #[prost(fixed64, tag = "3")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(double, optional, tag = "4")]
-    #[serde(deserialize_with = "json::optional")]
+    #[serde(deserialize_with = "json::optional", alias = "as_double")]
     as_double: Option<f64>,
     #[prost(message, repeated, tag = "5")]
     #[serde(deserialize_with = "json::any")]
     exemplars: Vec<Exemplar>,
     #[prost(sfixed64, optional, tag = "6")]
-    #[serde(deserialize_with = "json::optional")]
+    #[serde(deserialize_with = "json::optional", alias = "as_int")]
     as_int: Option<i64>,
     #[prost(message, repeated, tag = "7")]
     #[serde(deserialize_with = "json::any")]
@@ -35,13 +35,13 @@ pub(crate) struct NumberPoint {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct HistogramPoint {
     #[prost(fixed64, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "start_time_unix_nano")]
     start_time_unix_nano: u64,
     #[prost(fixed64, tag = "3")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(fixed64, tag = "4")]
     #[serde(deserialize_with = "json::number")]
@@ -50,10 +50,10 @@ pub(crate) struct HistogramPoint {
     #[serde(deserialize_with = "json::optional")]
     sum: Option<f64>,
     #[prost(fixed64, repeated, tag = "6")]
-    #[serde(deserialize_with = "json::numbers")]
+    #[serde(deserialize_with = "json::numbers", alias = "bucket_counts")]
     bucket_counts: Vec<u64>,
     #[prost(double, repeated, tag = "7")]
-    #[serde(deserialize_with = "json::numbers")]
+    #[serde(deserialize_with = "json::numbers", alias = "explicit_bounds")]
     explicit_bounds: Vec<f64>,
     #[prost(message, repeated, tag = "8")]
     #[serde(deserialize_with = "json::any")]
@@ -73,16 +73,16 @@ pub(crate) struct HistogramPoint {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct ExponentialPoint {
     #[prost(message, repeated, tag = "1")]
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(fixed64, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "start_time_unix_nano")]
     start_time_unix_nano: u64,
     #[prost(fixed64, tag = "3")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(fixed64, tag = "4")]
     #[serde(deserialize_with = "json::number")]
@@ -94,7 +94,7 @@ pub(crate) struct ExponentialPoint {
     #[serde(deserialize_with = "json::number")]
     scale: i32,
     #[prost(fixed64, tag = "7")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "zero_count")]
     zero_count: u64,
     #[prost(message, optional, tag = "8")]
     positive: Option<Buckets>,
@@ -113,29 +113,29 @@ pub(crate) struct ExponentialPoint {
     #[serde(deserialize_with = "json::optional")]
     max: Option<f64>,
     #[prost(double, tag = "14")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "zero_threshold")]
     zero_threshold: f64,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Buckets {
     #[prost(sint32, tag = "1")]
     #[serde(deserialize_with = "json::number")]
     offset: i32,
     #[prost(uint64, repeated, tag = "2")]
-    #[serde(deserialize_with = "json::numbers")]
+    #[serde(deserialize_with = "json::numbers", alias = "bucket_counts")]
     bucket_counts: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 pub(crate) struct SummaryPoint {
     #[prost(fixed64, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "start_time_unix_nano")]
     start_time_unix_nano: u64,
     #[prost(fixed64, tag = "3")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(fixed64, tag = "4")]
     #[serde(deserialize_with = "json::number")]
@@ -144,7 +144,7 @@ pub(crate) struct SummaryPoint {
     #[serde(deserialize_with = "json::number")]
     sum: f64,
     #[prost(message, repeated, tag = "6")]
-    #[serde(deserialize_with = "json::any")]
+    #[serde(deserialize_with = "json::any", alias = "quantile_values")]
     quantile_values: Vec<Quantile>,
     #[prost(message, repeated, tag = "7")]
     #[serde(deserialize_with = "json::any")]
@@ -155,7 +155,7 @@ pub(crate) struct SummaryPoint {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Quantile {
     #[prost(double, tag = "1")]
     #[serde(deserialize_with = "json::number")]
@@ -166,25 +166,25 @@ struct Quantile {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Exemplar {
     #[prost(fixed64, tag = "2")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(double, optional, tag = "3")]
-    #[serde(deserialize_with = "json::optional")]
+    #[serde(deserialize_with = "json::optional", alias = "as_double")]
     as_double: Option<f64>,
     #[prost(bytes = "bytes", tag = "4")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "span_id")]
     span_id: Bytes,
     #[prost(bytes = "bytes", tag = "5")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(sfixed64, optional, tag = "6")]
-    #[serde(deserialize_with = "json::optional")]
+    #[serde(deserialize_with = "json::optional", alias = "as_int")]
     as_int: Option<i64>,
     #[prost(message, repeated, tag = "7")]
-    #[serde(deserialize_with = "json::any")]
+    #[serde(deserialize_with = "json::any", alias = "filtered_attributes")]
     filtered_attributes: Vec<KeyValue>,
 }
 

@@ -46,14 +46,16 @@ pub(crate) struct Request {
     /// The entries that all rows of the present scope have: after their time, and at their end.
     pub(crate) early: Vec<u8>,
     pub(crate) late: Vec<u8>,
+    /// Why the present resource, scope or metric cannot be read. Its items are rejected, and all others are not.
+    pub(crate) broken: Option<String>,
 }
 
 /// What a resource and a scope have besides their messages.
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Group {
     #[prost(bytes = "bytes", tag = "3")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "schema_url")]
     schema_url: Bytes,
 }
 
@@ -65,7 +67,7 @@ impl Request {
         add: Add,
     ) -> Result<Rows, Error> {
         let (rows, early, late) = Default::default();
-        let mut request = Request { encoding, rows, bytes_max, early, late };
+        let mut request = Request { encoding, rows, bytes_max, early, late, broken: None };
         request.rows.lines.reserve(bytes_max.min(3 * body.len()));
         if encoding == Encoding::Protobuf {
             request.add_resources(signal, body, add)?;
@@ -87,16 +89,19 @@ impl Request {
     fn add_resources(&mut self, signal: Signal, request: &Bytes, add: Add) -> Result<(), Error> {
         let ([resources, scopes, items], encoding) = (signal.fields(), self.encoding);
         encoding.each(request, &[resources], |_, of_resource| {
-            let (resource, group): (Resource, _) = self.head(&of_resource, "resource")?;
+            self.broken = None;
+            let (resource, group): (Resource, _) = self.head(&of_resource, &[Field(1, "resource")])?;
             self.early.clear();
             self.late.clear();
             resource.write_service(&mut Object(&mut self.early));
             resource.write(&mut Object(&mut self.late));
             Object(&mut self.late).text("resource_schema_url", &group.schema_url);
             drop(resource);
-            let shared = self.late.len();
-            encoding.each(&of_resource, &[scopes], |_, of_scope| {
-                let (scope, group): (Scope, _) = self.head(&of_scope, "scope")?;
+            let (shared, broken) = (self.late.len(), self.broken.take());
+            encoding.each(&of_resource, &[scopes, signal.old_scopes()], |_, of_scope| {
+                self.broken.clone_from(&broken);
+                let (scope, group): (Scope, _) =
+                    self.head(&of_scope, &[Field(1, "scope"), Field(1, "instrumentationLibrary")])?;
                 self.late.truncate(shared);
                 scope.write(&mut Object(&mut self.late));
                 Object(&mut self.late).text("scope_schema_url", &group.schema_url);
@@ -106,19 +111,31 @@ impl Request {
         })
     }
 
-    /// Reads what describes a resource or a scope. Without that, none of its items could have a row.
+    /// Reads what describes a resource or a scope.
     fn head<T: Message + Default + DeserializeOwned>(
-        &self,
+        &mut self,
         message: &Bytes,
-        key: &'static str,
+        fields: &[Field],
     ) -> Result<(T, Group), Error> {
-        let (mut head, broken) =
-            (T::default(), |why| Error::Broken(format!("a {key} cannot be read: {why}")));
-        self.encoding.each(message, &[Field(1, key)], |_, bytes| {
-            self.decode(bytes)?.map(|own| head = own).map_err(broken)
+        let (mut head, encoding, what) =
+            (T::default(), self.encoding, fields.first().map_or("", |field| field.1));
+        encoding.each(message, fields, |_, bytes| {
+            let decoded = self.decode(bytes)?;
+            head = self.or_broken(decoded, what);
+            Ok(())
         })?;
-        let group: Group = self.encoding.decode(message.clone()).map_err(broken)?;
+        let group: Group = self.or_broken(encoding.decode(message.clone()), what);
         self.expect_room(GROWTH * group.schema_url.len()).map(|()| (head, group))
+    }
+
+    /// Returns a message that several items share. If it cannot be read, they will be rejected.
+    pub(crate) fn or_broken<T: Default>(&mut self, decoded: Result<T, String>, what: &str) -> T {
+        decoded.unwrap_or_else(|why| {
+            self.broken.get_or_insert_with(|| {
+                format!("its {what} cannot be read: {}", why.split_at(why.floor_char_boundary(300)).0)
+            });
+            T::default()
+        })
     }
 
     /// Decodes an item, or says why it is rejected. Fails if the memory does not suffice for it.
@@ -146,7 +163,7 @@ impl Request {
         time: fn(&T) -> u64,
         write: fn(&T, &mut Object<'_>),
     ) -> Result<(), Error> {
-        let item = match item {
+        let item = match self.broken.clone().map_or(item, Err) {
             Ok(item) => item,
             Err(why) => {
                 self.reject(&why);
@@ -186,7 +203,7 @@ impl Request {
 
 /// Unknown keys are passed over, as the protocol asks. But JSON that has only such keys was not meant for this path.
 fn expect_signal(signal: Signal, request: &[u8]) -> Result<(), Error> {
-    let has = |signal: &Signal| parts::entries(request).any(|entry| entry.is(signal.fields()[0].1));
+    let has = |signal: &Signal| parts::entries(request).any(|entry| signal.fields()[0].is(&entry));
     if has(&signal) || parts::entries(request).next().is_none() {
         return Ok(());
     }

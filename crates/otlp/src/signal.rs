@@ -95,6 +95,18 @@ impl Signal {
         [Field(1, resources), Field(2, scopes), Field(2, items)]
     }
 
+    /// Returns the key that the scopes had in JSON before version 0.15 of the protocol.
+    pub(crate) fn old_scopes(self) -> Field {
+        Field(
+            2,
+            self.choose([
+                "instrumentationLibraryLogs",
+                "instrumentationLibrarySpans",
+                "instrumentationLibraryMetrics",
+            ]),
+        )
+    }
+
     pub(crate) fn choose<T>(self, [logs, traces, metrics]: [T; 3]) -> T {
         match self {
             Signal::Logs => logs,

@@ -14,20 +14,20 @@ const KINDS: [&str; 6] = ["unspecified", "internal", "server", "client", "produc
 const CODES: [&str; 3] = ["unset", "ok", "error"];
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 #[expect(clippy::struct_field_names, reason = "these are the names of the protocol")]
 struct Span {
     #[prost(bytes = "bytes", tag = "1")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "span_id")]
     span_id: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "trace_state")]
     trace_state: Bytes,
     #[prost(bytes = "bytes", tag = "4")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "parent_span_id")]
     parent_span_id: Bytes,
     #[prost(bytes = "bytes", tag = "5")]
     #[serde(deserialize_with = "json::text")]
@@ -36,28 +36,28 @@ struct Span {
     #[serde(deserialize_with = "kind")]
     kind: i32,
     #[prost(fixed64, tag = "7")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "start_time_unix_nano")]
     start_time_unix_nano: u64,
     #[prost(fixed64, tag = "8")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "end_time_unix_nano")]
     end_time_unix_nano: u64,
     #[prost(message, repeated, tag = "9")]
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "10")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
     #[prost(message, repeated, tag = "11")]
     #[serde(deserialize_with = "json::any")]
     events: Vec<Event>,
     #[prost(uint32, tag = "12")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_events_count")]
     dropped_events_count: u32,
     #[prost(message, repeated, tag = "13")]
     #[serde(deserialize_with = "json::any")]
     links: Vec<Link>,
     #[prost(uint32, tag = "14")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_links_count")]
     dropped_links_count: u32,
     #[prost(message, optional, tag = "15")]
     status: Option<Status>,
@@ -67,10 +67,10 @@ struct Span {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Event {
     #[prost(fixed64, tag = "1")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "time_unix_nano")]
     time_unix_nano: u64,
     #[prost(bytes = "bytes", tag = "2")]
     #[serde(deserialize_with = "json::text")]
@@ -79,27 +79,27 @@ struct Event {
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "4")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Link {
     #[prost(bytes = "bytes", tag = "1")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
-    #[serde(deserialize_with = "json::id")]
+    #[serde(deserialize_with = "json::id", alias = "span_id")]
     span_id: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
-    #[serde(deserialize_with = "json::text")]
+    #[serde(deserialize_with = "json::text", alias = "trace_state")]
     trace_state: Bytes,
     #[prost(message, repeated, tag = "4")]
     #[serde(deserialize_with = "json::any")]
     attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "5")]
-    #[serde(deserialize_with = "json::number")]
+    #[serde(deserialize_with = "json::number", alias = "dropped_attributes_count")]
     dropped_attributes_count: u32,
     #[prost(fixed32, tag = "6")]
     #[serde(deserialize_with = "json::number")]
@@ -107,7 +107,7 @@ struct Link {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Status {
     #[prost(bytes = "bytes", tag = "2")]
     #[serde(deserialize_with = "json::text")]
@@ -140,7 +140,7 @@ impl Span {
 
     fn write(&self, row: &mut Object<'_>) {
         row.text("name", &self.name);
-        if self.end_time_unix_nano > 0 {
+        if self.start_time_unix_nano > 0 && self.end_time_unix_nano > 0 {
             row.always(
                 "duration_ns",
                 i128::from(self.end_time_unix_nano) - i128::from(self.start_time_unix_nano),

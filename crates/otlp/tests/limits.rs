@@ -99,3 +99,46 @@ proptest! {
         }
     }
 }
+
+fn rows_of(rows: &Rows) -> Vec<Value> {
+    serde_json::Deserializer::from_slice(&rows.lines).into_iter().map(Result::unwrap).collect()
+}
+
+#[test]
+fn keys_with_underscores_old_keys_and_huge_numbers_lose_nothing() {
+    let record = json!({ "severity_text": "E", "body": { "string_value": "x" }, "attributes": [{ "key": "n", "value": { "intValue": 1e21 } }], "span_id": "0000000000000000" });
+    let scopes = json!([{ "instrumentationLibrary": { "name": "old" }, "log_records": [record] }]);
+    let rows =
+        from_json(Signal::Logs, &json!({ "resource_logs": [{ "instrumentationLibraryLogs": scopes }] }))
+            .unwrap();
+    assert_eq!(
+        rows_of(&rows),
+        [json!({ "severity_text": "E", "body": "x", "attributes": { "n": 1e21 }, "scope_name": "old" })]
+    );
+}
+
+#[test]
+fn a_broken_resource_or_metric_costs_only_its_own_items() {
+    let metric =
+        |name: Value| json!({ "name": name, "gauge": { "data_points": [{ "as_int": 1 }, { "asInt": 2 }] } });
+    let scopes = json!([{ "metrics": [metric(json!(5)), metric(json!("good"))] }]);
+    let resources =
+        json!([{ "resource": { "attributes": 5 }, "scopeMetrics": scopes }, { "scopeMetrics": scopes }]);
+    let rows = from_json(Signal::Metrics, &json!({ "resourceMetrics": resources })).unwrap();
+    assert_eq!(
+        rows_of(&rows)
+            .iter()
+            .map(|row| (&row["name"], &row["value"]))
+            .map(|both| json!(both))
+            .collect::<Vec<_>>(),
+        [json!(["good", 1]), json!(["good", 2])]
+    );
+    assert_eq!(rows.rejected.unwrap().count, 6);
+}
+
+#[test]
+fn half_an_emoji_in_a_body_of_json_is_a_bad_character_of_the_row() {
+    let body = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"arrayValue":{"values":[{"stringValue":"\\ud83d \ud83d"}]}}}]}]}]}"#;
+    let rows = decode(Signal::Logs, Encoding::Json, &body.into(), LIMIT).unwrap();
+    assert!(str::from_utf8(&rows.lines).unwrap().contains(r#""body":"[\"\\\\ud83d \ud83d\"]""#));
+}

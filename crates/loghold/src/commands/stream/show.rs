@@ -94,6 +94,9 @@ fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
             column.first_misfit.map(|record| format!(", first in record {record}")).unwrap_or_default();
         let values = counted(column.misfits, "value");
         lines.push(format!("misfits: {name} is {kind}, so it left {values} in _rest{first}"));
+        if kind == "time" && matches!(column.mend.as_deref(), Some("long" | "double")) {
+            lines.push("  a number counts as a time only within the years 2001 to 2099".to_owned());
+        }
     }
     if let Some(mend) = column.mend.as_ref().filter(|_| column.misfits > 0 || column.widened_at.is_some()) {
         // A word that begins with a dash would be taken for an option.

@@ -23,7 +23,7 @@ use crate::server::http::headers::{IDEMPOTENCY_KEY, single};
 use crate::server::http::intake::{CONVERTED_BYTES_MAX, convert, unpacked};
 use crate::server::http::log::{Appending, bytes_max};
 use crate::server::http::parameters::Nothing;
-use crate::server::http::protocol::elastic_error;
+use crate::server::http::protocol::{elastic_error, is_of_client};
 use crate::server::http::ready::{Probing, ready};
 use crate::server::http::reply::{JSON, Json, Problem, text};
 use crate::server::refusals::Sender;
@@ -205,6 +205,17 @@ pub(super) async fn put_template(
     Call { api, headers, body, client, .. }: Call,
     _: Nothing,
 ) -> Result<Json<Value>, Problem> {
-    unpacked(&api, &headers, body, bytes_max(client)).await?;
+    let (body, _share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
+    if Bulk::sets_pipeline(&body) {
+        return Err(Problem::invalid(Bulk::NO_PIPELINE));
+    }
     Ok(Json(json!({ "acknowledged": true })))
+}
+
+/// Programs make an index before they send to it. Each seems to exist, and its first document makes the stream.
+pub(super) async fn index(call: Call, nothing: Nothing) -> Result<Json<Value>, Problem> {
+    if !is_of_client(&call.headers) {
+        return Err(Problem::new("not_found", "there is no such path: /openapi.json lists them"));
+    }
+    put_template(call, nothing).await
 }

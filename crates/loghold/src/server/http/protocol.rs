@@ -51,6 +51,9 @@ impl Protocol {
         }
         let is_elastic = match path.split('/').nth(2) {
             _ if path == "/" => wants_version(request.headers()),
+            None if matches!(*request.method(), Method::HEAD | Method::PUT) && !path.starts_with("/_") => {
+                is_of_client(request.headers())
+            }
             second => {
                 path.starts_with("/_")
                     || second.is_some_and(|second| second.starts_with('_') || second == "events")
@@ -105,7 +108,7 @@ impl Protocol {
             }
             (Protocol::Grpc, Some(problem)) => {
                 put(CONTENT_TYPE, GRPC);
-                put(HeaderName::from_static("grpc-accept-encoding"), "identity,gzip,zstd");
+                put(HeaderName::from_static("grpc-accept-encoding"), "identity,gzip,zstd,deflate");
                 let message = if problem.status == 404 {
                     "only the three services of OTLP are here".to_owned()
                 } else {
@@ -175,12 +178,15 @@ fn signal_at(path: &str) -> Option<Signal> {
     Signal::ALL.into_iter().find(|signal| signal.path() == below.unwrap_or(path))
 }
 
+/// Returns whether the sender names itself as a client of Elasticsearch. Only such a one means an index by a path of one word.
+pub(super) fn is_of_client(headers: &HeaderMap) -> bool {
+    let agent = header(headers, USER_AGENT).unwrap_or_default().to_ascii_lowercase();
+    SHIPPERS.iter().any(|name| agent.contains(name))
+}
+
 /// The same path has the web page, which browsers and curl keep getting.
 fn wants_version(headers: &HeaderMap) -> bool {
-    let [accept, kind, agent] = [ACCEPT, CONTENT_TYPE, USER_AGENT]
-        .map(|name| header(headers, name).unwrap_or_default().to_ascii_lowercase());
-    !accept.contains("html")
-        && (accept.contains("json")
-            || kind.contains("json")
-            || SHIPPERS.iter().any(|name| agent.contains(name)))
+    let [accept, kind] =
+        [ACCEPT, CONTENT_TYPE].map(|name| header(headers, name).unwrap_or_default().to_ascii_lowercase());
+    !accept.contains("html") && (accept.contains("json") || kind.contains("json") || is_of_client(headers))
 }

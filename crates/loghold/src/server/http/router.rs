@@ -139,17 +139,25 @@ fn matching(routes: Vec<Arc<Route>>, api: &Arc<Api>) -> axum::Router {
                 .response(),
         )
     };
-    let all = by_path.into_iter().fold(axum::Router::new().fallback(unknown), |router, (path, routes)| {
-        let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(" and ");
-        let other = move |request: Request| {
-            ready(no_method(&methods, request.uri().path(), request.method()).response())
-        };
-        let methods = routes.into_iter().fold(MethodRouter::new().fallback(other), |methods, route| {
-            let filter = MethodFilter::try_from(route.method.clone()).unwrap_or(MethodFilter::GET);
-            methods.on_service(filter, Endpoint(Arc::new((route, Arc::clone(api)))))
+    let all =
+        by_path.into_iter().fold(axum::Router::new().fallback(unknown.clone()), |router, (path, routes)| {
+            let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(" and ");
+            let other = move |request: Request| {
+                ready(no_method(&methods, request.uri().path(), request.method()).response())
+            };
+            // The paths of other products must not make a mistyped one look as if it were there.
+            let is_foreign = routes.iter().all(|route| route.is_foreign) && path.starts_with("/{");
+            let none = if is_foreign {
+                MethodRouter::new().fallback(unknown.clone())
+            } else {
+                MethodRouter::new().fallback(other)
+            };
+            let methods = routes.into_iter().fold(none, |methods, route| {
+                let filter = MethodFilter::try_from(route.method.clone()).unwrap_or(MethodFilter::GET);
+                methods.on_service(filter, Endpoint(Arc::new((route, Arc::clone(api)))))
+            });
+            router.route(path, methods)
         });
-        router.route(path, methods)
-    });
     // Without this, axum makes the service of a route anew for each request.
     all.with_state(())
 }

@@ -234,6 +234,10 @@ fn of_elastic() -> Vec<Route> {
         all.push(of_shipper(&Method::GET, path).in_thread(elastic::template));
         all.push(of_shipper(&Method::PUT, path).at_once(elastic::put_template).taking(JSON));
     }
+    all.extend(
+        [Method::HEAD, Method::PUT]
+            .map(|method| of_shipper(&method, "/{index}").at_once(elastic::index).taking(JSON)),
+    );
     all.into_iter().map(Route::foreign).collect()
 }
 
