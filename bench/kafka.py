@@ -7,6 +7,7 @@ sent prepared, as those over HTTP are.
 
 import argparse
 import contextlib
+import functools
 import http.client
 import json
 import pathlib
@@ -28,18 +29,21 @@ from serve_tables import Engine
 RECORDS, RECORD_BYTES = 2_000_000, 128
 # librdkafka puts so many of these records into a batch of a megabyte.
 BATCH, BATCH_BYTES = 7_250, 1_000_000
+PARTITIONS = 12
 RECORDS_PATH = "/v1/streams/t/records"
 # The place of the batch in the response to a fetch of version 4, and that of the number of records in a batch.
 FETCH_HEAD_BYTES, COUNT_OF_BATCH = 49, slice(57, 61)
+# The place of the partition in a request that produces.
+PARTITION_AT = slice(33, 37)
 LOOKS = 300
 
 
 @contextlib.contextmanager
-def daemon(binary: str) -> Iterator[tuple[int, int, int]]:
+def daemon(binary: str, partitions: int = 1) -> Iterator[tuple[int, int, int]]:
     """Gives the ports for Kafka's clients, for HTTP and for engines."""
     kafka, api, engines = free_port(), free_port(), free_port()
     with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
-        words = [binary, "-q", "serve", home, "--kafka", str(kafka), "--http", str(api), "--s3", str(engines)]
+        words = [binary, "-q", "serve", home, "--kafka", str(kafka), "--http", str(api), "--s3", str(engines), "--kafka-partitions", str(partitions)]
         with running(words, kafka):
             yield kafka, api, engines
 
@@ -82,16 +86,32 @@ def prepared(binary: str, file: pathlib.Path) -> list[bytes]:
     return requests
 
 
-def rate(binary: str, send: Callable[[int, int], object]) -> float:
+def rate(binary: str, send: Callable[[int, int], object], partitions: int = 1) -> float:
     """Returns the records a second of a sender, which gets the ports for Kafka's clients and for HTTP."""
     with daemon(binary) as (kafka, api, _):
         connection = http.client.HTTPConnection("127.0.0.1", api)
         ask(connection, "POST", RECORDS_PATH, b"{}")
+        ask(connection, "PATCH", f"/v1/streams/t?partitions={partitions}", b"")
         began = time.monotonic()
         send(kafka, api)
         seconds = time.monotonic() - began
         assert json.loads(ask(connection, "POST", RECORDS_PATH, b"{}"))["first"] == RECORDS + 2
     return RECORDS / seconds
+
+
+def in_turn(requests: list[bytes]) -> list[bytes]:
+    """Returns the same requests, each for the next partition."""
+    return [one[: PARTITION_AT.start] + (number % PARTITIONS).to_bytes(4) + one[PARTITION_AT.stop :] for number, one in enumerate(requests)]
+
+
+def reading_rate(binary: str, requests: list[bytes], partitions: int) -> float:
+    with daemon(binary, partitions) as (kafka, _, _):
+        subprocess.run(["kcat", "-L", "-b", f"127.0.0.1:{kafka}", "-t", "t"], check=True, capture_output=True)
+        exchange(kafka, requests)
+        words = ["kcat", "-C", "-b", f"127.0.0.1:{kafka}", "-t", "t", "-o", "0", "-c", str(RECORDS), "-f", ".", "-X", "fetch.queue.backoff.ms=1"]
+        began = time.monotonic()
+        assert len(subprocess.run(words, check=True, capture_output=True).stdout) == RECORDS
+        return RECORDS / (time.monotonic() - began)
 
 
 def delays(binary: str) -> list[float]:
@@ -128,7 +148,17 @@ def main() -> None:
             "Kafka, prepared batches": lambda: rate(given.loghold, lambda kafka, _: exchange(kafka, requests)),
             "Kafka, from librdkafka": lambda: rate(given.loghold, lambda kafka, _: by_kcat(file, kafka)),
         }
-        rates = in_turns(given.rounds, measures)
+        rates, shared = in_turns(given.rounds, measures), in_turn(requests)
+        pairs: dict[str, Callable[[int], float]] = {
+            "prepared batches": lambda count: rate(given.loghold, lambda kafka, _: exchange(kafka, shared if count > 1 else requests), count),
+            "from librdkafka": lambda count: rate(given.loghold, lambda kafka, _: by_kcat(file, kafka), count),
+            "read by librdkafka": lambda count: reading_rate(given.loghold, shared if count > 1 else requests, count),
+        }
+        for name, measure in pairs.items():
+            both = in_turns(given.rounds, {"one": functools.partial(measure, 1), "many": functools.partial(measure, PARTITIONS)})
+            ratios = [many / one for one, many in zip(both["one"], both["many"], strict=True)]
+            verdict = at_least(statistics.median(ratios), 0.8)
+            print(f"{PARTITIONS} partitions, {name}: {spread(both['many'], ',.0f')} records a second, {spread(ratios, '.2f')}x of one ({verdict})")
     for name, own in rates.items():
         ratios = [one / other for one, other in zip(own, rates["HTTP, prepared batches"], strict=True)]
         verdicts = {"Kafka, prepared batches": at_least(statistics.median(ratios), 1), "Kafka, from librdkafka": at_least(statistics.median(own), 500_000)}

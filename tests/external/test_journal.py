@@ -18,8 +18,8 @@ import pytest
 from confluent_kafka import Producer
 from kafka.protocol.old.commit import OffsetCommitRequest, OffsetFetchRequest
 
-from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
 import test_otlp
+from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
 from hold import until
 from own_network import apart
 from servers import Process

@@ -63,21 +63,23 @@ def test_records_come_back_equal_and_have_their_columns(idle: Daemon) -> None:
         {"key": b"\xff\x00", "value": None, "headers": None, "timestamp": 1_700_000_001_000},
         {"key": b"", "value": b"", "headers": None, "timestamp": 1_700_000_002_000},
         {"key": None, "value": b'\x00\x00\x00\x00\x07{"n":4}', "headers": None, "timestamp": 1_700_000_003_000},
+        {"key": None, "value": b"\x00\x00\x00\x00\x08\x02a", "headers": None, "timestamp": 1_700_000_004_000},
     ]
-    assert send("t", *records) == [0, 1, 2, 3]
+    assert send("t", *records) == [0, 1, 2, 3, 4]
     for _ in ("before the seal", "after it"):
-        assert column(idle, "default.t", "_key") == ["é", r"\xff00", "", None]
-        assert column(idle, "default.t", "_tombstone") == [False, True, False, False]
-        assert column(idle, "default.t", "n") == [1, None, None, None]
+        assert column(idle, "default.t", "_key") == ["é", r"\xff00", "", None, None]
+        assert column(idle, "default.t", "_tombstone") == [False, True, False, False, False]
+        assert column(idle, "default.t", "n") == [1, None, None, 4, None]
+        assert column(idle, "default.t", "_schema_id") == [None, None, None, 7, None]
         sealed(idle)
     assert "2023-11-14 22:13:20.123" in str(idle.ask("/v1/streams/t/rows")).replace("T", " ")
     assert "Schema Registry" in idle.run("stream", "show", "t").stdout
     assert idle.records("t")[0] == b'{"n":1}' and idle.run("tail", "t").stdout.startswith('{"n":1}\n')
     with member("g", "t") as consumer:
-        found = take(consumer, 4)
+        found = take(consumer, 5)
         assert [{"key": one.key(), "value": one.value(), "headers": one.headers(), "timestamp": one.timestamp()[1]} for one in found] == records
         assert consumer.offsets_for_times([TopicPartition("t", 0, 1_700_000_001_001)], RUN_SECONDS_MAX)[0].offset == 2
-        assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 4)
+        assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 5)
 
 
 def produce_numbered(*firsts: int) -> list[tuple[int, int]]:
@@ -147,9 +149,11 @@ def test_topics_are_made_described_and_deleted_and_the_rest_is_refused(daemon: D
     assert (settings["cleanup.policy"].value, settings["retention.ms"].value) == ("delete", str(7 * 86_400_000))
     for answers, name, words in [
         (admin.create_topics([NewTopic("orders", 1)]), "TOPIC_ALREADY_EXISTS", None),
-        (admin.create_topics([NewTopic("many", 3)]), "INVALID_PARTITIONS", "exactly one partition"),
-        (admin.create_partitions([NewPartitions("orders", 2)]), "INVALID_PARTITIONS", "exactly one partition"),
-        (admin.create_topics([NewTopic("latest", 1, config={"cleanup.policy": "compact"})]), "INVALID_CONFIG", "compacted topics"),
+        (admin.create_topics([NewTopic("many", 257)]), "INVALID_PARTITIONS", "1 to 256 partitions"),
+        (admin.create_partitions([NewPartitions("orders", 1)]), "INVALID_PARTITIONS", "can only grow"),
+        (admin.create_topics([NewTopic("safe", 1, 3)]), "INVALID_REPLICATION_FACTOR", "--ack bucket"),
+        (admin.create_topics([NewTopic("safe", 1, config={"min.insync.replicas": "2"})]), "INVALID_CONFIG", "--kafka-accept-replicas"),
+        (admin.create_topics([NewTopic("stamped", 1, config={"message.timestamp.type": "LogAppendTime"})]), "INVALID_CONFIG", "LogAppendTime"),
     ]:
         error = refused(answers)
         assert error.name() == name and (not words or (words in error.str() and words in said(daemon)))

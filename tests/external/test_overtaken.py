@@ -7,7 +7,9 @@ import socket
 import typing
 
 import pytest
-from kafka.protocol.old.admin import CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest
+from kafka.protocol.admin import IncrementalAlterConfigsRequest
+from kafka.protocol.consumer import OffsetDeleteRequest
+from kafka.protocol.old.admin import AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest
 from kafka.protocol.old.api_versions import ApiVersionsRequest
 from kafka.protocol.old.commit import OffsetCommitRequest
 from kafka.protocol.old.metadata import MetadataRequest
@@ -38,15 +40,16 @@ CALLS = {
     "PUT /keep": ("keep=unseen", None),
 }
 
-# These requests change nothing that is stored: they read, they log in, or they concern the members of a group.
-HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 32, 36, 60}
+# These requests change nothing that is stored: they read, they log in, or they concern the members of a group, which go on without their file.
+HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 23, 32, 36, 60}
 
 
 def ask_broker(request: typing.Any) -> typing.Any:
     with socket.create_connection(("127.0.0.1", 9092), 20) as connection, connection.makefile("rb") as answers:
         request.with_header()
         connection.sendall(request.encode(header=True, framed=True))
-        return request.header.get_response_class().decode(answers.read(int.from_bytes(answers.read(4)))[4:]).to_object()
+        response = request.header.get_response_class().decode(answers.read(int.from_bytes(answers.read(4)))[4:])
+        return response.to_object() if hasattr(response, "to_object") else response.to_dict()
 
 
 def error_codes(answer: object) -> list[int]:
@@ -70,6 +73,9 @@ def changing_requests() -> list[typing.Any]:
         CreatePartitionsRequest[0]([("a", (2, None))], 1000, False),
         DeleteTopicsRequest[1](["a"], 1000),
         DeleteGroupsRequest[0](["g"]),
+        AlterConfigsRequest[0]([(2, "a", [("cleanup.policy", "compact")])], False),
+        IncrementalAlterConfigsRequest[0](resources=[(2, "a", [("retention.ms", 0, "1000")])], validate_only=False),
+        OffsetDeleteRequest[0](group_id="g", topics=[("a", [(0,)])]),
     ]
 
 
@@ -104,6 +110,7 @@ def test_every_change_is_refused_and_reading_goes_on(idle: Daemon) -> None:
         assert offered_keys() - HARMLESS_KEYS == {request.API_KEY for request in requests}, "each changing request is tried"
         for request in requests:
             codes = error_codes(ask_broker(request))
-            assert codes and all(codes), request
+            # The first code of this answer is that of the group.
+            assert codes and all(codes[1:] if request.API_KEY == OffsetDeleteRequest.API_KEY and len(codes) > 1 else codes), request
         assert [json.loads(line)["id"] for line in idle.open("/v1/streams/a/records?consumer=c")] == [2, 3]
         assert files(idle) == before

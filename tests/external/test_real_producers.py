@@ -5,6 +5,7 @@ import json
 import random
 import shlex
 import urllib.parse
+import zlib
 
 from cloudevents.core.bindings.http import to_binary_event
 from cloudevents.core.v1.event import CloudEvent
@@ -93,3 +94,18 @@ def test_nanoseconds_take_little_more_room_than_microseconds(idle: Daemon) -> No
         until(lambda: all(stream["unsealed"] == 0 for stream in idle.ask("/v1/streams")["streams"]), "all records are sealed")
         sizes.append(sum(file.stat().st_size for file in (idle.place / f"data/store/default/t{digits}").rglob("*.parquet")))
     assert sizes[0] < sizes[1] < 1.4 * sizes[0], sizes
+
+
+def test_a_pin_within_an_object_takes_effect_or_says_why_it_cannot(daemon: Daemon) -> None:
+    daemon.run("stream", "pin", "trail", "request.user.name", "text")
+    daemon.post("trail", b'{"request":{"a/b":1}}\n{"request":{"user":{"name":"bob"}}}')
+    assert rows("SELECT request.user.name AS name FROM trail ORDER BY _record") == [{"name": None}, {"name": "bob"}]
+    assert daemon.records("trail")[0] == b'{"request":{"a/b":1}}'
+    daemon.post("pods", b'{"labels":{"app":"web"}}')
+    assert "labels is json" in daemon.run("stream", "pin", "pods", "labels.app", "text", code=2).stderr
+    assert rows("SELECT labels->>'app' AS app FROM pods") == [{"app": "web"}]
+
+
+def test_a_body_may_be_compressed_with_deflate(daemon: Daemon) -> None:
+    daemon.ask("/v1/streams/t/records", 201, "POST", zlib.compress(b'{"n":1}'), **{"Content-Encoding": "deflate"})
+    assert daemon.records("t") == [b'{"n":1}']

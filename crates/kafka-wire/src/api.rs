@@ -28,21 +28,25 @@ pub enum Api {
     CreateTopics = 19,
     DeleteTopics = 20,
     InitProducerId = 22,
+    OffsetForLeaderEpoch = 23,
     DescribeConfigs = 32,
+    AlterConfigs = 33,
     SaslAuthenticate = 36,
     CreatePartitions = 37,
     DeleteGroups = 42,
+    IncrementalAlterConfigs = 44,
+    OffsetDelete = 47,
 }
 
 /// Each kind with its lowest and its highest version.
 ///
 /// Clients infer features from the ranges. librdkafka sends records of an old format unless Fetch 4 is among them. It stops
 /// compressing, without a word, unless Produce 0, Fetch 10 and `FindCoordinator` 0 are.
-pub(crate) const OFFERED: [(Api, i16, i16); 22] = [
+pub(crate) const OFFERED: [(Api, i16, i16); 26] = [
     (Api::Produce, 0, 8),
     (Api::Fetch, 4, 11),
     (Api::ListOffsets, 1, 5),
-    (Api::Metadata, 0, 8),
+    (Api::Metadata, 0, 9),
     (Api::OffsetCommit, 2, 7),
     (Api::OffsetFetch, 1, 5),
     (Api::FindCoordinator, 0, 2),
@@ -57,10 +61,14 @@ pub(crate) const OFFERED: [(Api, i16, i16); 22] = [
     (Api::CreateTopics, 0, 4),
     (Api::DeleteTopics, 0, 3),
     (Api::InitProducerId, 0, 1),
+    (Api::OffsetForLeaderEpoch, 0, 3),
     (Api::DescribeConfigs, 0, 2),
+    (Api::AlterConfigs, 0, 1),
     (Api::SaslAuthenticate, 0, 1),
     (Api::CreatePartitions, 0, 1),
     (Api::DeleteGroups, 0, 1),
+    (Api::IncrementalAlterConfigs, 0, 0),
+    (Api::OffsetDelete, 0, 0),
 ];
 
 /// The beginning of a request.

@@ -224,6 +224,8 @@ pub struct BatchWriter {
     span: i32,
     latest: i64,
     count: i32,
+    /// The leader epoch of all its records.
+    pub epoch: i32,
 }
 
 impl BatchWriter {
@@ -281,7 +283,7 @@ impl BatchWriter {
         head.put_i32(self.count);
         front.put_i64(offset);
         front.put_u32(len);
-        front.put_i32(-1);
+        front.put_i32(self.epoch);
         front.put_i8(MAGIC);
         front.put_uint(checksum(CrcAlgorithm::Crc32Iscsi, checked), 4);
         self.bytes

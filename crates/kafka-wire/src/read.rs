@@ -11,6 +11,8 @@ pub(crate) struct Reader {
     bytes: Bytes,
     version: i16,
     items_left: usize,
+    /// Whether texts and lists have lengths of variable size, and structures end with tagged fields.
+    is_flexible: bool,
 }
 
 fn cut_short<E>(_: E) -> Refusal {
@@ -23,11 +25,37 @@ fn required<T>(value: Option<T>) -> Outcome<T> {
 
 impl Reader {
     pub(crate) fn new(bytes: Bytes, version: i16) -> Reader {
-        Reader { bytes, version, items_left: ITEMS_MAX }
+        Reader { bytes, version, items_left: ITEMS_MAX, is_flexible: false }
     }
 
     pub(crate) fn version(&self) -> i16 {
         self.version
+    }
+
+    /// Reads the rest as a version with tagged fields, of which the header has some too.
+    pub(crate) fn become_flexible(&mut self) -> Outcome<()> {
+        self.is_flexible = true;
+        self.skip_tags()
+    }
+
+    pub(crate) fn skip_tags(&mut self) -> Outcome<()> {
+        for _ in 0..if self.is_flexible { self.varint()? } else { 0 } {
+            let (_tag, len) = (self.varint()?, self.varint()?);
+            self.take(len)?;
+        }
+        Ok(())
+    }
+
+    fn varint(&mut self) -> Outcome<i32> {
+        let mut number = 0;
+        for shift in [0, 7, 14, 21] {
+            let byte = self.bytes.try_get_u8().map_err(cut_short)?;
+            number |= i32::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(number);
+            }
+        }
+        Err(cut_short(()))
     }
 
     pub(crate) fn rest(self) -> Bytes {
@@ -82,8 +110,8 @@ impl Reader {
     }
 
     pub(crate) fn nullable_text(&mut self) -> Outcome<Option<String>> {
-        let len = self.i16()?;
-        let text = self.take(len.into())?.map(|bytes| String::from_utf8(bytes.to_vec())).transpose();
+        let len = if self.is_flexible { self.varint()? - 1 } else { self.i16()?.into() };
+        let text = self.take(len)?.map(|bytes| String::from_utf8(bytes.to_vec())).transpose();
         text.map_err(|_| Code::InvalidRequest.because("a text of the request is not UTF-8"))
     }
 
@@ -95,7 +123,10 @@ impl Reader {
         &mut self,
         mut item: impl FnMut(&mut Reader) -> Outcome<T>,
     ) -> Outcome<Option<Vec<T>>> {
-        let Ok(count) = usize::try_from(self.i32()?) else { return Ok(None) };
+        let Ok(count) = usize::try_from(if self.is_flexible { self.varint()? - 1 } else { self.i32()? })
+        else {
+            return Ok(None);
+        };
         let too_many =
             || Code::InvalidRequest.because(format!("the lists of a request have at most {ITEMS_MAX} items"));
         self.items_left = self.items_left.checked_sub(count).ok_or_else(too_many)?;

@@ -13,6 +13,7 @@ pub enum Code {
     UnknownTopicOrPartition = 3,
     LeaderNotAvailable = 5,
     MessageTooLarge = 10,
+    OffsetMetadataTooLarge = 12,
     CoordinatorNotAvailable = 15,
     InvalidTopic = 17,
     NotEnoughReplicas = 19,
@@ -44,9 +45,11 @@ pub enum Code {
     SaslAuthenticationFailed = 58,
     NonEmptyGroup = 68,
     GroupIdNotFound = 69,
+    FencedLeaderEpoch = 74,
     UnsupportedCompressionType = 76,
     GroupMaxSizeReached = 81,
     FencedInstanceId = 82,
+    GroupSubscribedToTopic = 86,
     InvalidRecord = 87,
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::read::Reader;
-use crate::{Api, Outcome, Topics};
+use crate::{Api, Code, Outcome, Topics};
 
 /// A request of any offered version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,14 +25,30 @@ pub enum Request {
         topics: Vec<NewTopic>,
         is_dry_run: bool,
     },
+    /// Each topic has the number that it is to have.
     CreatePartitions {
-        topics: Vec<String>,
+        topics: Vec<(String, i32)>,
+        is_dry_run: bool,
     },
     DeleteTopics {
         topics: Vec<String>,
     },
     DescribeConfigs {
         resources: Vec<Resource>,
+    },
+    /// Unless it is incremental, the settings that a resource does not name go back to their defaults.
+    AlterConfigs {
+        resources: Vec<Alteration>,
+        is_incremental: bool,
+        is_dry_run: bool,
+    },
+    /// Each partition has the epoch whose end is wanted.
+    OffsetForLeaderEpoch {
+        epochs: Topics<i32>,
+    },
+    OffsetDelete {
+        group: String,
+        topics: Topics<()>,
     },
     InitProducerId {
         is_transactional: bool,
@@ -64,7 +80,7 @@ pub enum Request {
     },
     OffsetCommit {
         member: Member,
-        offsets: Topics<i64>,
+        offsets: Topics<Committing>,
     },
     /// Without topics, it asks for all.
     OffsetFetch {
@@ -118,8 +134,54 @@ pub struct Fetching {
     pub bytes_min: i32,
     /// The most bytes of all partitions together.
     pub bytes_max: i32,
-    /// For each partition, the first offset and the most bytes.
-    pub topics: Topics<(i64, i32)>,
+    /// The partitions.
+    pub topics: Topics<Wanted>,
+}
+
+/// What a consumer wants of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wanted {
+    /// The first offset.
+    pub offset: i64,
+    /// The most bytes.
+    pub bytes_max: i32,
+    /// The leader epoch that it takes for the present one, if it knows any.
+    pub epoch: Option<i32>,
+}
+
+/// The offset of a group in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Committing {
+    /// The offset that it reads next.
+    pub offset: i64,
+    /// The leader epoch of the last record that it has read, if it knows that.
+    pub epoch: Option<i32>,
+    /// Any text.
+    pub text: String,
+}
+
+/// Changes of the settings of one resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alteration {
+    /// It is [`Resource::TOPIC`] for a topic.
+    pub kind: i8,
+    /// Its name.
+    pub name: String,
+    /// The name of each setting, with what is done to it, and the value for that.
+    pub configs: Vec<(String, Operation, Option<String>)>,
+}
+
+/// What is done to a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// It gets the value, or else its default.
+    Set,
+    /// It gets its default.
+    Delete,
+    /// Its list gains the value.
+    Append,
+    /// Its list loses the value.
+    Subtract,
 }
 
 /// The sender of a request, as a member of a group.
@@ -154,30 +216,33 @@ impl Request {
     /// Reads what follows the header.
     ///
     /// # Errors
-    /// [`Code::InvalidRequest`](crate::Code::InvalidRequest).
+    /// [`Code::InvalidRequest`].
     pub fn read(api: Api, version: i16, body: Bytes) -> Outcome<Request> {
         let from = &mut Reader::new(body, version);
         Ok(match api {
             Api::ApiVersions => Request::ApiVersions,
             Api::SaslHandshake => Request::SaslHandshake { mechanism: from.text()? },
             Api::SaslAuthenticate => Request::SaslAuthenticate { message: from.bytes()? },
-            Api::Metadata => {
-                let topics =
-                    from.nullable_list(Reader::text)?.filter(|topics| version > 0 || !topics.is_empty());
-                Request::Metadata { topics, may_create: from.since(4, Reader::bool)?.unwrap_or(true) }
-            }
+            Api::Metadata => metadata(from)?,
             Api::CreateTopics => {
                 let (topics, _timeout) = (from.list(new_topic)?, from.i32()?);
                 Request::CreateTopics { topics, is_dry_run: from.since(1, Reader::bool)?.unwrap_or(false) }
             }
-            Api::CreatePartitions => {
-                let topic = |from: &mut Reader| {
-                    Ok((from.text()?, from.i32()?, from.list(|from| from.list(Reader::i32))?).0)
-                };
-                Request::CreatePartitions { topics: from.list(topic)? }
-            }
+            Api::CreatePartitions => more_partitions(from)?,
             Api::DeleteTopics => Request::DeleteTopics { topics: from.list(Reader::text)? },
             Api::DescribeConfigs => Request::DescribeConfigs { resources: from.list(resource)? },
+            Api::AlterConfigs | Api::IncrementalAlterConfigs => {
+                altering(from, api == Api::IncrementalAlterConfigs)?
+            }
+            Api::OffsetForLeaderEpoch => {
+                let _replica = from.since(3, Reader::i32)?;
+                Request::OffsetForLeaderEpoch {
+                    epochs: from.topics(|from| from.since(2, Reader::i32).and_then(|_present| from.i32()))?,
+                }
+            }
+            Api::OffsetDelete => {
+                Request::OffsetDelete { group: from.text()?, topics: from.topics(|_| Ok(()))? }
+            }
             Api::InitProducerId => {
                 Request::InitProducerId { is_transactional: from.nullable_text()?.is_some() }
             }
@@ -208,10 +273,7 @@ impl Request {
             Api::LeaveGroup => Request::LeaveGroup { group: from.text()?, members: from.list(named_text)? },
             Api::OffsetCommit => {
                 let (member, _retention) = (member(from, 7)?, (version < 5).then(|| from.i64()).transpose()?);
-                let offset = |from: &mut Reader| {
-                    Ok((from.i64()?, from.since(6, Reader::i32)?, from.nullable_text()?).0)
-                };
-                Request::OffsetCommit { member, offsets: from.topics(offset)? }
+                Request::OffsetCommit { member, offsets: from.topics(committing)? }
             }
             Api::OffsetFetch => {
                 Request::OffsetFetch { group: from.text()?, topics: from.nullable_topics(|_| Ok(()))? }
@@ -221,6 +283,51 @@ impl Request {
             Api::DeleteGroups => Request::DeleteGroups { groups: from.list(Reader::text)? },
         })
     }
+}
+
+fn metadata(from: &mut Reader) -> Outcome<Request> {
+    from.since(9, Reader::become_flexible)?;
+    let topic = |from: &mut Reader| Ok((from.text()?, from.skip_tags()?).0);
+    let topics = from.nullable_list(topic)?.filter(|topics| from.version() > 0 || !topics.is_empty());
+    Ok(Request::Metadata { topics, may_create: from.since(4, Reader::bool)?.unwrap_or(true) })
+}
+
+fn more_partitions(from: &mut Reader) -> Outcome<Request> {
+    let topic =
+        |from: &mut Reader| Ok(((from.text()?, from.i32()?), from.list(|from| from.list(Reader::i32))?).0);
+    let (topics, _timeout) = (from.list(topic)?, from.i32()?);
+    Ok(Request::CreatePartitions { topics, is_dry_run: from.bool()? })
+}
+
+fn epoch(from: &mut Reader, since: i16) -> Outcome<Option<i32>> {
+    Ok(from.since(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
+}
+
+fn committing(from: &mut Reader) -> Outcome<Committing> {
+    Ok(Committing {
+        offset: from.i64()?,
+        epoch: epoch(from, 6)?,
+        text: from.nullable_text()?.unwrap_or_default(),
+    })
+}
+
+fn altering(from: &mut Reader, is_incremental: bool) -> Outcome<Request> {
+    let config = |from: &mut Reader| {
+        let name = from.text()?;
+        let operation = match if is_incremental { from.i8()? } else { 0 } {
+            0 => Operation::Set,
+            1 => Operation::Delete,
+            2 => Operation::Append,
+            3 => Operation::Subtract,
+            other => {
+                return Err(Code::InvalidRequest.because(format!("{other} is no operation on a setting")));
+            }
+        };
+        Ok((name, operation, from.nullable_text()?))
+    };
+    let resources = from
+        .list(|from| Ok(Alteration { kind: from.i8()?, name: from.text()?, configs: from.list(config)? }))?;
+    Ok(Request::AlterConfigs { resources, is_incremental, is_dry_run: from.bool()? })
 }
 
 fn resource(from: &mut Reader) -> Outcome<Resource> {
@@ -251,9 +358,8 @@ fn fetching(from: &mut Reader) -> Outcome<Fetching> {
     // The response never begins a session, so each request names all its partitions.
     let (_isolation, _session_and_its_epoch) = (from.i8()?, from.since(7, Reader::i64)?);
     let topics = from.topics(|from| {
-        let (_epoch, offset, _start) =
-            (from.since(9, Reader::i32)?, from.i64()?, from.since(5, Reader::i64)?);
-        Ok((offset, from.i32()?))
+        let (epoch, offset, _start) = (epoch(from, 9)?, from.i64()?, from.since(5, Reader::i64)?);
+        Ok(Wanted { offset, bytes_max: from.i32()?, epoch })
     })?;
     Ok(Fetching { wait_ms, bytes_min, bytes_max, topics })
 }

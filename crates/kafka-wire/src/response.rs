@@ -1,10 +1,10 @@
-//! `Response`: the answers of a cluster with one broker, and with one partition for each topic.
+//! `Response`: the answers of a cluster with one broker.
 
 use bytes::Bytes;
 
 use crate::api::OFFERED;
 use crate::write::Writer;
-use crate::{Outcome, Topics};
+use crate::{Outcome, Resource, Topics};
 
 /// The id of the only broker, and the name of its cluster.
 const BROKER: i32 = 1;
@@ -25,19 +25,24 @@ pub enum Response {
     SaslAuthenticate(Outcome<()>),
     Metadata {
         node: Node,
-        topics: Vec<(String, Outcome<()>)>,
+        topics: Vec<(String, Outcome<Listed>)>,
     },
     CreateTopics(Vec<(String, Outcome<()>)>),
     CreatePartitions(Vec<(String, Outcome<()>)>),
     DeleteTopics(Vec<(String, Outcome<()>)>),
     /// Each resource has its kind and its name.
     DescribeConfigs(Vec<(i8, String, Outcome<Vec<Config>>)>),
+    /// The same, for both kinds of request.
+    AlterConfigs(Vec<(i8, String, Outcome<()>)>),
+    /// Each partition has an epoch, and the offset at which it ends.
+    OffsetForLeaderEpoch(Topics<Outcome<(i32, i64)>>),
+    OffsetDelete(Outcome<Topics<Outcome<()>>>),
     InitProducerId(Outcome<i64>),
     /// Each partition has the offset of the first record.
     Produce(Topics<Outcome<i64>>),
     Fetch(Topics<Outcome<Fetched>>),
-    /// Each partition has a time and an offset, each of which is -1 if there is none.
-    ListOffsets(Topics<Outcome<(i64, i64)>>),
+    /// Each partition has a time, an offset and an epoch, each of which is -1 if there is none.
+    ListOffsets(Topics<Outcome<(i64, i64, i32)>>),
     FindCoordinator(Outcome<Node>),
     JoinGroup(Outcome<Joined>),
     /// It has the member's assignment.
@@ -46,10 +51,10 @@ pub enum Response {
     /// Each member has its id and its instance.
     LeaveGroup(Vec<(String, Option<String>, Outcome<()>)>),
     OffsetCommit(Topics<Outcome<()>>),
-    /// Each partition has its offset, or -1.
+    /// Each partition has its offset or -1, and its text.
     OffsetFetch {
         all: Outcome<()>,
-        offsets: Topics<Outcome<i64>>,
+        offsets: Topics<Outcome<(i64, String)>>,
     },
     /// Each group has its name and its kind.
     ListGroups(Outcome<Vec<(String, String)>>),
@@ -66,8 +71,25 @@ pub struct Node {
     pub port: u16,
 }
 
-/// The name and the value of a setting, which no client can change.
-pub type Config = (&'static str, String);
+/// A topic that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The number of its partitions.
+    pub partitions: i32,
+    /// The leader epoch of all of them.
+    pub epoch: i32,
+}
+
+/// A setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// Its name.
+    pub name: &'static str,
+    /// Its value.
+    pub value: String,
+    /// Whether the topic has that as its own.
+    pub is_own: bool,
+}
 
 /// The records of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,6 +178,16 @@ impl Response {
                 out.unthrottled_since(1).list(topics, |out, (name, outcome)| out.text(name).code(outcome))
             }
             Response::DescribeConfigs(resources) => out.unthrottled_since(0).list(resources, configs),
+            Response::AlterConfigs(resources) => {
+                out.unthrottled_since(0).list(resources, |out, (kind, name, outcome)| {
+                    out.code(outcome).why(outcome).i8(*kind).text(name)
+                })
+            }
+            Response::OffsetForLeaderEpoch(topics) => ends_of_epochs(out.unthrottled_since(2), topics),
+            Response::OffsetDelete(topics) => out
+                .code(topics)
+                .unthrottled_since(0)
+                .topics(topics.as_ref().unwrap_or(&Vec::new()), Writer::code),
             Response::InitProducerId(id) => out
                 .unthrottled_since(0)
                 .code(id)
@@ -165,10 +197,7 @@ impl Response {
             Response::Fetch(topics) => {
                 out.unthrottled_since(1).since(7, |out| out.i16(0).i32(0)).topics(topics, fetched)
             }
-            Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, |out, found| {
-                let (time, offset) = found.as_ref().unwrap_or(&(-1, -1));
-                out.code(found).i64(*time).i64(*offset).since(4, |out| out.i32(NONE))
-            }),
+            Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, listed),
             Response::FindCoordinator(found) => coordinator(out.unthrottled_since(1), found),
             Response::JoinGroup(outcome) => joined(out.unthrottled_since(2), outcome),
             Response::SyncGroup(assignment) => {
@@ -177,15 +206,9 @@ impl Response {
             Response::Heartbeat(outcome) => out.unthrottled_since(1).code(outcome),
             Response::LeaveGroup(members) => left(out.unthrottled_since(1), members),
             Response::OffsetCommit(topics) => out.unthrottled_since(3).topics(topics, Writer::code),
-            Response::OffsetFetch { all, offsets } => out
-                .unthrottled_since(3)
-                .topics(offsets, |out, offset| {
-                    out.i64(*offset.as_ref().unwrap_or(&-1))
-                        .since(5, |out| out.i32(NONE))
-                        .text("")
-                        .code(offset)
-                })
-                .since(2, |out| out.code(all)),
+            Response::OffsetFetch { all, offsets } => {
+                out.unthrottled_since(3).topics(offsets, committed).since(2, |out| out.code(all))
+            }
             Response::ListGroups(groups) => out
                 .unthrottled_since(1)
                 .code(groups)
@@ -205,45 +228,74 @@ fn coordinator<'w>(out: &'w mut Writer, found: &Outcome<Node>) -> &'w mut Writer
     out.code(found).since(1, |out| out.why(found)).i32(id).text(host).i32(port)
 }
 
-fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<()>)]) -> &'w mut Writer {
-    out.unthrottled_since(3);
+fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Listed>)]) -> &'w mut Writer {
+    out.since(9, Writer::become_flexible).unthrottled_since(3);
     out.list(&[node], |out, node| {
-        out.i32(BROKER).text(&node.host).i32(node.port.into()).since(1, |out| out.nullable_text(None))
+        out.i32(BROKER)
+            .text(&node.host)
+            .i32(node.port.into())
+            .since(1, |out| out.nullable_text(None))
+            .no_tags()
     });
     out.since(2, |out| out.text(CLUSTER)).since(1, |out| out.i32(BROKER));
     out.list(topics, |out, (name, outcome)| {
+        let Listed { partitions, epoch } =
+            *outcome.as_ref().unwrap_or(&Listed { partitions: 0, epoch: NONE });
         out.code(outcome).text(name).since(1, |out| out.bool(false));
-        out.list(if outcome.is_ok() { &[0] } else { &[] }, |out, number| {
-            out.i16(0).i32(*number).i32(BROKER).since(7, |out| out.i32(NONE));
+        out.list(&(0..partitions).collect::<Vec<_>>(), |out, number| {
+            out.i16(0).i32(*number).i32(BROKER).since(7, |out| out.i32(epoch));
             // These are the replicas, those that are in step, and those that are offline.
             out.list(&[BROKER], |out, id| out.i32(*id))
                 .list(&[BROKER], |out, id| out.i32(*id))
                 .since(5, Writer::empty_list)
+                .no_tags()
         });
-        out.since(8, |out| out.i32(NO_OPERATIONS))
+        out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
     });
-    out.since(8, |out| out.i32(NO_OPERATIONS))
+    out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
 }
 
 fn configs<'w>(
     out: &'w mut Writer,
     (kind, name, found): &(i8, String, Outcome<Vec<Config>>),
 ) -> &'w mut Writer {
-    /// It says that a value comes from the broker's own settings.
-    const OF_BROKER: i8 = 4;
+    /// They say where a value comes from.
+    const OF_TOPIC: i8 = 1;
+    const DEFAULT: i8 = 5;
     out.code(found).why(found).i8(*kind).text(name).list(
         found.as_deref().unwrap_or_default(),
-        |out, (name, value)| {
-            let (is_read_only, is_secret, source) =
-                (true, false, if out.is_before(1) { 0 } else { OF_BROKER });
-            out.text(name)
-                .text(value)
-                .bool(is_read_only)
-                .i8(source)
-                .bool(is_secret)
-                .since(1, Writer::empty_list)
+        |out, config| {
+            let (is_read_only, is_secret) = (*kind != Resource::TOPIC, false);
+            out.text(config.name).text(&config.value).bool(is_read_only);
+            if out.is_before(1) {
+                out.bool(!config.is_own)
+            } else {
+                out.i8(if config.is_own { OF_TOPIC } else { DEFAULT })
+            };
+            out.bool(is_secret).since(1, Writer::empty_list)
         },
     )
+}
+
+fn listed<'w>(out: &'w mut Writer, found: &Outcome<(i64, i64, i32)>) -> &'w mut Writer {
+    let (time, offset, epoch) = *found.as_ref().unwrap_or(&(-1, -1, NONE));
+    out.code(found).i64(time).i64(offset).since(4, |out| out.i32(epoch))
+}
+
+fn committed<'w>(out: &'w mut Writer, found: &Outcome<(i64, String)>) -> &'w mut Writer {
+    let (offset, text) = found.as_ref().map_or((-1, ""), |(offset, text)| (*offset, text));
+    // A committed offset goes back with its log, so a client need not check it against an epoch.
+    out.i64(offset).since(5, |out| out.i32(NONE)).text(text).code(found)
+}
+
+/// Only here, the code of a partition comes before its number.
+fn ends_of_epochs<'w>(out: &'w mut Writer, topics: &Topics<Outcome<(i32, i64)>>) -> &'w mut Writer {
+    out.list(topics, |out, (name, parts)| {
+        out.text(name).list(parts, |out, (number, found)| {
+            let (epoch, end) = *found.as_ref().unwrap_or(&(NONE, -1));
+            out.code(found).i32(*number).since(1, |out| out.i32(epoch)).i64(end)
+        })
+    })
 }
 
 fn produced<'w>(out: &'w mut Writer, first: &Outcome<i64>) -> &'w mut Writer {

@@ -6,6 +6,8 @@ use crate::{Outcome, Topics};
 pub(crate) struct Writer {
     bytes: Vec<u8>,
     version: i16,
+    /// Whether texts and lists have lengths of variable size, and structures end with tagged fields.
+    is_flexible: bool,
 }
 
 fn length(len: usize) -> i32 {
@@ -15,7 +17,7 @@ fn length(len: usize) -> i32 {
 impl Writer {
     /// Begins a response, with room for its length.
     pub(crate) fn new(correlation: i32, version: i16) -> Writer {
-        let mut writer = Writer { bytes: Vec::new(), version };
+        let mut writer = Writer { bytes: Vec::new(), version, is_flexible: false };
         writer.i32(0).i32(correlation);
         writer
     }
@@ -29,6 +31,29 @@ impl Writer {
     fn put(&mut self, bytes: &[u8]) -> &mut Writer {
         self.bytes.extend_from_slice(bytes);
         self
+    }
+
+    /// Writes the rest as a version with tagged fields, of which the header has some too.
+    pub(crate) fn become_flexible(&mut self) -> &mut Writer {
+        self.is_flexible = true;
+        self.no_tags()
+    }
+
+    /// Ends a structure.
+    pub(crate) fn no_tags(&mut self) -> &mut Writer {
+        if self.is_flexible { self.put(&[0]) } else { self }
+    }
+
+    fn varint(&mut self, mut number: usize) -> &mut Writer {
+        while number >= 0x80 {
+            self.put(&[number.to_le_bytes()[0] | 0x80]);
+            number >>= 7;
+        }
+        self.put(&[number.to_le_bytes()[0]])
+    }
+
+    fn count(&mut self, count: usize) -> &mut Writer {
+        if self.is_flexible { self.varint(count + 1) } else { self.i32(length(count)) }
     }
 
     pub(crate) fn i8(&mut self, number: i8) -> &mut Writer {
@@ -58,12 +83,18 @@ impl Writer {
     /// A text that is too long for the protocol is cut. Only a message that quotes a request can be that long.
     pub(crate) fn text(&mut self, text: &str) -> &mut Writer {
         let text = text.get(..text.floor_char_boundary(i16::MAX.unsigned_abs().into())).unwrap_or_default();
-        self.i16(i16::try_from(text.len()).unwrap_or(0)).put(text.as_bytes())
+        if self.is_flexible {
+            self.varint(text.len() + 1)
+        } else {
+            self.i16(i16::try_from(text.len()).unwrap_or(0))
+        }
+        .put(text.as_bytes())
     }
 
     pub(crate) fn nullable_text(&mut self, text: Option<&str>) -> &mut Writer {
         match text {
             Some(text) => self.text(text),
+            None if self.is_flexible => self.varint(0),
             None => self.i16(-1),
         }
     }
@@ -101,11 +132,11 @@ impl Writer {
         items: &[T],
         item: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        items.iter().fold(self.i32(length(items.len())), item)
+        items.iter().fold(self.count(items.len()), item)
     }
 
     pub(crate) fn empty_list(&mut self) -> &mut Writer {
-        self.i32(0)
+        self.count(0)
     }
 
     /// Writes topics with their partitions. `fields` writes what follows the number of a partition.

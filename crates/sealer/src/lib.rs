@@ -121,6 +121,6 @@ pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{Kind, Pin, Shape, ShapedColumn};
 pub use values::column::{Column, ColumnKind, Decimal};
-pub use values::envelope::Envelope;
+pub use values::envelope::{Envelope, Stamp};
 pub use values::json_path::JsonPath;
 pub use values::time_text::{time_of_text, time_text};

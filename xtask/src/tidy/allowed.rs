@@ -162,6 +162,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the jobs of one table, which run on several threads",
     },
     Allowed {
+        file: "crates/http-server/src/http2.rs",
+        kinds: &[Clocks],
+        reason: "a connection without requests is closed",
+    },
+    Allowed {
         file: "crates/http-server/src/idle.rs",
         kinds: &[Clocks, Locks],
         reason: "the deadline of a connection, which is on the runtime's clock, and which hyper sets through a clone",

@@ -113,7 +113,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     Allowed {
         file: "crates/loghold/src/server/kafka/broker.rs",
         kinds: &[Locks, Spawns],
-        reason: "the groups and the messages that all connections share; work that waits for the disk",
+        reason: "the messages that all connections share; work that waits for the disk",
     },
     Allowed {
         file: "crates/loghold/src/server/kafka/connection.rs",
@@ -129,6 +129,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/loghold/src/server/kafka/groups.rs",
         kinds: &[Clocks],
         reason: "a member that waits for the others notices when they have gone silent",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/kafka/meetings.rs",
+        kinds: &[Locks, Clocks, Spawns],
+        reason: "the groups that all connections share, whose files follow them",
     },
     Allowed {
         file: "crates/loghold/src/server/kafka/mod.rs",
@@ -364,6 +369,16 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/streams/src/site/room.rs",
         kinds: &[Locks],
         reason: "the free bytes, which every append takes from",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/offsets.rs",
+        kinds: &[Locks],
+        reason: "the commits of one group take turns",
+    },
+    Allowed {
+        file: "crates/streams/src/stream/topic.rs",
+        kinds: &[Locks],
+        reason: "the marks and the next offsets of a topic, which its readers and producers share",
     },
     Allowed {
         file: "crates/streams/src/stream/mod.rs",

@@ -44,7 +44,7 @@ SIGTERM stops the server after the current requests are answered. SIGHUP makes i
 pub(crate) const NAMESPACE: &str = "default";
 
 /// The options of named streams that have a default. Without DIR they must not be given, so the parser does not fill them in.
-pub(crate) const STREAM_DEFAULTS: [(&str, &str); 9] = [
+pub(crate) const STREAM_DEFAULTS: [(&str, &str); 10] = [
     ("ack", "disk"),
     ("put-every", "250ms"),
     ("seal-after", "1m"),
@@ -52,6 +52,7 @@ pub(crate) const STREAM_DEFAULTS: [(&str, &str); 9] = [
     ("keep", "7d"),
     ("grace", "1h"),
     ("namespace", NAMESPACE),
+    ("kafka-partitions", "1"),
     ("group-expiry", "7d"),
     ("streams-max", "1000"),
 ];
@@ -75,6 +76,7 @@ pub(crate) enum ConfigCommand {
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("logs").args(["dir", "log"]).multiple(true)))]
 #[command(group(ArgGroup::new("operators").args(["dir", "http"]).multiple(true)))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(crate) struct ServeArguments {
     /// Keep named streams in this directory, which is made if necessary
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
@@ -130,6 +132,12 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(help_heading = ADVANCED, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
     pub(crate) kafka_advertised: Option<Advertised>,
+    /// Give a topic so many partitions if the Kafka client that makes it names no number [default: 1]
+    #[arg(help_heading = ADVANCED, long, value_name = "COUNT", value_parser = streams::parse_partitions)]
+    pub(crate) kafka_partitions: Option<u32>,
+    /// Accept topics that ask for several replicas without --ack bucket, although only this disk has their newest records
+    #[arg(help_heading = ADVANCED, long)]
+    pub(crate) kafka_accept_replicas: bool,
     /// Remove a group of Kafka's consumers when it has had no member for this long [default: 7d]
     #[arg(help_heading = ADVANCED, long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) group_expiry: Option<Duration>,

@@ -61,6 +61,11 @@ The settings are:
   keep        which sealed records stay in the log: an age, a size, unseen, or all
   seal-after  how long a record waits at most until it is in the store
 
+Only Kafka's clients notice these:
+  partitions      how many the topic has; the number can only grow
+  cleanup-policy  delete; compact, which keeps every record in the log; or compact,delete
+  batch-bytes     the largest batch that a producer may send
+
 Two bounds are separated by a comma. The value default leaves a setting to the daemon's option of the same name. The stream stores its settings in its directory and in the store, so they survive a take-over.
 
 Example:

@@ -30,6 +30,8 @@ pub(super) struct File {
     pub(super) namespace: Option<Text>,
     pub(super) kafka: Option<Text>,
     pub(super) kafka_advertised: Option<Text>,
+    pub(super) kafka_partitions: Option<Text>,
+    pub(super) kafka_accept_replicas: bool,
     pub(super) group_expiry: Option<Text>,
     pub(super) streams_max: Option<Text>,
     pub(super) memory: Option<Text>,

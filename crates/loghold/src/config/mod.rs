@@ -120,6 +120,13 @@ fn complete(
     over.one("namespace", &mut serve.namespace, file.namespace, parse_namespace)?;
     over.one("kafka", &mut serve.kafka, file.kafka, parse_kafka)?;
     over.one("kafka-advertised", &mut serve.kafka_advertised, file.kafka_advertised, parse_advertised)?;
+    over.one(
+        "kafka-partitions",
+        &mut serve.kafka_partitions,
+        file.kafka_partitions,
+        streams::parse_partitions,
+    )?;
+    over.switch("kafka-accept-replicas", &mut serve.kafka_accept_replicas, file.kafka_accept_replicas);
     over.one("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     over.one("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     over.one("memory", &mut serve.memory, file.memory, parse_memory)?;

@@ -58,7 +58,7 @@ pub(crate) struct Appended {
 }
 
 impl From<streams::Appended> for Appended {
-    fn from(streams::Appended { first, records, reached }: streams::Appended) -> Appended {
+    fn from(streams::Appended { first, records, reached, .. }: streams::Appended) -> Appended {
         Appended { first: first.map(rtrans::TransId::get), records, durability: reached.name().into() }
     }
 }

@@ -165,6 +165,8 @@ fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
         ("take-over", arguments.take_over),
         ("kafka", matches!(arguments.kafka, Some(KafkaAddress::At(_)))),
         ("kafka-advertised", arguments.kafka_advertised.is_some()),
+        ("kafka-partitions", arguments.kafka_partitions.is_some()),
+        ("kafka-accept-replicas", arguments.kafka_accept_replicas),
         ("group-expiry", arguments.group_expiry.is_some()),
         ("streams-max", arguments.streams_max.is_some()),
     ];

@@ -407,6 +407,15 @@ impl Writer {
         Ok(self.at.next)
     }
 
+    pub(crate) fn file_end_of(&self, id: u64) -> u64 {
+        self.segments
+            .line()
+            .iter()
+            .map(|slot| slot.head.first)
+            .find(|first| *first > id)
+            .unwrap_or(self.at.next)
+    }
+
     /// Removes the files that have only trimmed records.
     pub(crate) fn remove_freed_files(&mut self) -> Result<(), Error> {
         self.drop_before(self.state.first);

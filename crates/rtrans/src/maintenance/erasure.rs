@@ -30,6 +30,15 @@ impl Log {
         Ok(TransId::new(first).unwrap_or(TransId::FIRST))
     }
 
+    /// Returns what [`Log::end_file_of`] would return now, and changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1, and that of [`Log::failure`].
+    pub fn file_end_of(&self, id: TransId) -> Result<TransId, Error> {
+        let first = self.inner.commit.with_store(|store| Ok(files_of(store)?.file_end_of(id.get())))?;
+        Ok(TransId::new(first).unwrap_or(TransId::FIRST))
+    }
+
     /// Removes all files that trims have freed, also those that earlier writers have left. When this returns, they are
     /// gone durably.
     ///

@@ -15,11 +15,13 @@ use crate::shape::arrays::conform;
 use crate::shape::document::quoted;
 use crate::shape::kind::Kind;
 use crate::shape::number::decimal_text;
-use crate::shape::schema::{APPENDED_AT, EXACT, HEADERS, KEY, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE};
+use crate::shape::schema::{
+    APPENDED_AT, EXACT, HEADERS, KEY, PARTITION, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE,
+};
 use crate::shape::sent;
 use crate::shape::time::{Form, MICROS_IN_DAY};
 use crate::shape::tree::{Node, Shape};
-use crate::values::envelope::Envelope;
+use crate::values::envelope::{Envelope, Stamp};
 use crate::values::json::Json;
 
 /// Rows with the columns of a shape.
@@ -61,11 +63,14 @@ impl<'s> Rebuilder<'s> {
             let [rest, exact] =
                 [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
             let own = self.rows.columns().get(self.system..)?;
-            match rest.filter(|rest| !rest.starts_with('{')) {
+            let json = match rest.filter(|rest| !rest.starts_with('{')) {
                 Some(no_object) => no_object.to_owned(),
                 None => object(&self.shape.root, own, row, [rest, exact])?,
+            };
+            match self.shape.has_schema_ids.then(|| long(self.shape.schema_id_name())).flatten() {
+                Some(id) => [&[0][..], &u32::try_from(id).ok()?.to_be_bytes(), json.as_bytes()].concat(),
+                None => json.into_bytes(),
             }
-            .into_bytes()
         };
         // Exactly the rows of envelopes say whether they are tombstones.
         let (type_no, bytes) = match cell(TOMBSTONE).map(|marks| marks.as_boolean().value(row)) {
@@ -73,9 +78,22 @@ impl<'s> Rebuilder<'s> {
                 let text = |name| cell(name).map(|texts| texts.as_string::<i32>().value(row));
                 let sent_at =
                     cell(SENT_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
+                let stamp = long(PARTITION).and_then(|partition| {
+                    let shown = Stamp {
+                        partition: partition.try_into().ok()?,
+                        count: long(self.shape.offset_name())?.cast_unsigned(),
+                    };
+                    // The count follows from the offset as the offset does from the count.
+                    Some(Stamp { count: shown.offset(long(RECORD)?.cast_unsigned()), ..shown })
+                });
                 (
-                    Envelope::TYPE,
-                    sent::rebuilt((!is_tombstone).then_some(&bytes), text(KEY), text(HEADERS), sent_at)?,
+                    if stamp.is_some() { Envelope::STAMPED_TYPE } else { Envelope::TYPE },
+                    sent::rebuilt(
+                        (!is_tombstone).then_some(&bytes),
+                        text(KEY),
+                        text(HEADERS),
+                        (sent_at, stamp),
+                    )?,
                 )
             }
             None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),

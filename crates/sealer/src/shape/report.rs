@@ -77,7 +77,7 @@ impl Shape {
     pub fn notes_on(&self, stream: &str) -> Vec<String> {
         let unread = "could not be read as JSON, and went into _raw";
         let repaired = "had bytes that are no character, which show as U+FFFD and stay in _raw";
-        let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of plain JSON";
+        let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of JSON";
         let records = [
             said(self.unread, "record", unread),
             said(self.repaired, "record", repaired),

@@ -23,7 +23,7 @@ use crate::shape::sent;
 use crate::shape::time::LastDay;
 use crate::shape::tree::{LEAVES_MAX, Node, Shape};
 use crate::values::cells::Cells;
-use crate::values::envelope::Envelope;
+use crate::values::envelope::{Envelope, Stamp};
 use crate::values::json::{Bounds, Json};
 use crate::values::value::Cell;
 
@@ -38,6 +38,9 @@ const BATCH_ITEMS: usize = 1 << 17;
 /// The most objects in the lists of one record that get cells. Each takes room in every column of its list, also if
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
+
+/// A stamp with a higher partition cannot be one of a topic, and must not make the shape long.
+const PARTITIONS_MAX: usize = 1 << 12;
 
 /// The memory of a cell with its twin, of a value in a document, and of a column in a shape and its schemas.
 const CELL_BYTES: usize = 36;
@@ -54,6 +57,9 @@ pub(crate) struct Rows {
     system: [Cells; 5],
     types: Cells,
     sent: [Cells; 4],
+    /// `_partition` and `_offset`, and `_schema_id`.
+    placed: [Cells; 2],
+    schema_ids: Cells,
     len: usize,
     bytes: usize,
     /// How many items the lists of these rows have, and how many of them are objects.
@@ -85,8 +91,24 @@ struct Slot {
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
         let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
-        let (system, types, sent, len, bytes, items, objects, usual, appended) = Default::default();
-        Rows { shape, leaves, root, system, types, sent, len, bytes, items, objects, usual, appended }
+        let ((system, types, sent, placed, schema_ids), len, bytes, items, objects, usual, appended) =
+            Default::default();
+        Rows {
+            shape,
+            leaves,
+            root,
+            system,
+            types,
+            sent,
+            placed,
+            schema_ids,
+            len,
+            bytes,
+            items,
+            objects,
+            usual,
+            appended,
+        }
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -102,14 +124,27 @@ impl Rows {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
         self.add_optional_cells(record.type_no, envelope.as_ref());
-        let usual = value.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
+        envelope
+            .iter()
+            .filter_map(|envelope| envelope.stamp)
+            .for_each(|stamp| self.add_stamp(stamp, record.id.get()));
+        let framed = value
+            .filter(|_| envelope.is_some() && self.shape.rule_for(record.id.get()) >= 2)
+            .and_then(sent::unframed);
+        let json = framed.map_or(value, |(_, json)| Some(json));
+        // The column has to be there before the keys of this record get their names.
+        if let Some((schema_id, _)) = framed {
+            self.shape.changes += u32::from(!std::mem::replace(&mut self.shape.has_schema_ids, true));
+            self.schema_ids.put_number(self.len, schema_id.into());
+        }
+        let usual = json.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
         // A record that may pass a bound goes the general way.
         self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
         self.usual.has_rule_2 = self.shape.rule_for(record.id.get()) >= 2;
         let is_usual =
             usual.is_some_and(|value| self.usual.add(&mut self.shape.root, &mut self.root, self.len, value));
         if !is_usual {
-            self.add_any(record.id.get(), value, envelope.is_some());
+            self.add_any(record.id.get(), (value, json), envelope.is_some());
         }
         let [ids, times, _, exact, _] = &mut self.system;
         if is_usual {
@@ -130,22 +165,40 @@ impl Rows {
         is_usual
     }
 
-    /// The general way, for any value of a record.
-    fn add_any(&mut self, id: u64, value: Option<&[u8]>, has_envelope: bool) {
+    fn add_stamp(&mut self, stamp: Stamp, id: u64) {
+        self.shape.changes += u32::from(self.shape.partitions.is_none());
+        let (offsets, [partitions, own]) = (self.shape.partitions.get_or_insert_default(), &mut self.placed);
+        if let Some(place) = (stamp.partition as usize).checked_sub(1).filter(|place| *place < PARTITIONS_MAX)
+        {
+            offsets.resize(offsets.len().max(place + 1), 0);
+            offsets
+                .iter_mut()
+                .skip(place)
+                .take(1)
+                .for_each(|next| *next = stamp.count.saturating_add(1).max(*next));
+        }
+        partitions.put_number(self.len, stamp.partition.into());
+        own.put_number(self.len, stamp.offset(id).cast_signed().into());
+    }
+
+    /// The general way, for any value of a record. `json` is the value without its frame.
+    fn add_any(&mut self, id: u64, (value, json): (Option<&[u8]>, Option<&[u8]>), has_envelope: bool) {
         let has_rule_2 = self.shape.rule_for(id) >= 2;
         let bounds = if has_rule_2 { VALUES_MAX } else { Bounds::NONE };
-        let parsed = value.and_then(|value| parse(value, bounds));
-        let mended = value.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
+        let parsed = json.and_then(|json| parse(json, bounds));
+        let mended = json.filter(|_| has_rule_2 && parsed.is_none()).and_then(repaired);
         let mut parsed = parsed.or_else(|| Some((parse(mended.as_ref()?, bounds)?.0, true)));
         if let Some((record, _)) = parsed.as_mut().filter(|_| has_rule_2) {
             leave_out_long_lists(&self.shape.root, record);
         }
+        let late_names = self.shape.late_names();
         let Shape { changes, last_id, pins, unread, repaired, framed, root, .. } = &mut self.shape;
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
         let mut fold = Fold {
             record: id,
             has_rule_2,
             pins,
+            late_names,
             last_id,
             changes,
             leaves,
@@ -255,7 +308,11 @@ impl Rows {
             self.shape.has_types.then_some(&mut self.types),
             self.shape.has_envelopes.then_some(&mut self.sent),
         );
+        let placed = self.shape.partitions.is_some().then_some(&mut self.placed);
         let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
+        let system = system
+            .chain(placed.into_iter().flatten())
+            .chain(self.shape.has_schema_ids.then_some(&mut self.schema_ids));
         for (field, cells) in self.shape.system_fields().iter().zip(system) {
             columns.push(make_array(cells.take_filled(field.data_type(), self.len)?));
         }

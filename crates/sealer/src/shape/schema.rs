@@ -18,9 +18,13 @@ pub(super) const KEY: &str = "_key";
 pub(super) const HEADERS: &str = "_headers";
 pub(super) const SENT_AT: &str = "_sent_at";
 pub(super) const TOMBSTONE: &str = "_tombstone";
+pub(super) const PARTITION: &str = "_partition";
 pub(super) const REST: &str = "_rest";
 pub(super) const EXACT: &str = "_exact";
 pub(super) const RAW: &str = "_raw";
+
+const OFFSET: &str = "_offset";
+const SCHEMA_ID: &str = "_schema_id";
 
 /// Whether twins are among the columns.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +71,32 @@ impl Shape {
                 numbered(TOMBSTONE, DataType::Boolean, 10),
             ]);
         }
+        if self.partitions.is_some() {
+            fields.extend([
+                numbered(PARTITION, DataType::Int64, 11),
+                numbered(self.offset_name(), DataType::Int64, 12),
+            ]);
+        }
+        fields.extend(self.has_schema_ids.then(|| numbered(self.schema_id_name(), DataType::Int64, 13)));
         fields
+    }
+
+    pub(super) fn offset_name(&self) -> &'static str {
+        self.unless_taken(OFFSET, "kafka$offset")
+    }
+
+    pub(super) fn schema_id_name(&self) -> &'static str {
+        self.unless_taken(SCHEMA_ID, "kafka$schema_id")
+    }
+
+    /// Returns the names that keys may have too, as far as system columns have them. Whichever comes first keeps a name.
+    pub(super) fn late_names(&self) -> [Option<&'static str>; 2] {
+        [self.partitions.is_some().then_some(OFFSET), self.has_schema_ids.then_some(SCHEMA_ID)]
+    }
+
+    /// No key gets a name with a dollar sign.
+    fn unless_taken(&self, name: &'static str, other: &'static str) -> &'static str {
+        if self.root.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) { other } else { name }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use crate::shape::document::quoted;
-use crate::values::envelope::{Envelope, bytes_of};
+use crate::values::envelope::{Envelope, Stamp, bytes_of};
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
@@ -17,6 +17,14 @@ pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
         envelope.sent_at_ms.map(|time| Cell::Whole((time * MICROS_IN_MILLI).into())),
         Some(Cell::Bool(envelope.value.is_none())),
     ]
+}
+
+/// Returns the id of the schema and the text of a value that has the frame of a Schema Registry around a JSON object. The frame is a
+/// zero byte, and then the id in four bytes.
+pub(super) fn unframed(value: &[u8]) -> Option<(u32, &[u8])> {
+    let ([0, id @ ..], json) = value.split_first_chunk::<5>()? else { return None };
+    let json_only = json.trim_ascii();
+    (json_only.starts_with(b"{") && json_only.ends_with(b"}")).then_some((u32::from_be_bytes(*id), json))
 }
 
 /// Returns an object, in which a repeated name is a repeated key.
@@ -35,7 +43,7 @@ pub(super) fn rebuilt(
     value: Option<&[u8]>,
     key: Option<&str>,
     headers: Option<&str>,
-    micros: Option<i64>,
+    (micros, stamp): (Option<i64>, Option<Stamp>),
 ) -> Option<Vec<u8>> {
     let key = match key {
         Some(key) => Some(bytes_of(key)?),
@@ -49,6 +57,6 @@ pub(super) fn rebuilt(
     let headers = entries.iter().map(header).collect::<Option<Vec<_>>>()?;
     let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
     let (sent_at_ms, mut bytes) = (micros.map(|micros| micros / MICROS_IN_MILLI), Vec::new());
-    Envelope { value, key: key.as_deref(), headers, sent_at_ms }.write(&mut bytes);
+    Envelope { value, key: key.as_deref(), headers, sent_at_ms, stamp }.write(&mut bytes);
     Some(bytes)
 }

@@ -6,7 +6,7 @@ use rtrans::{RecordRef, TransId, TypeNo};
 
 use super::*;
 use crate::shape::document::parse;
-use crate::values::envelope::Envelope;
+use crate::values::envelope::{Envelope, Stamp};
 use crate::values::json::{Bounds, Json};
 
 /// Folds records, and takes the rows out wherever `cuts` says so. Returns them with the last shape's columns.
@@ -291,7 +291,7 @@ fn a_path_reads_as_it_is_written() {
 fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
     let headers = vec![(&b"h"[..], Some(&b"\"1"[..])), (b"\xff", None), (b"h", Some(b"\0"))];
     let envelopes = [
-        Envelope { value: Some(br#"{"a":1}"#), key: Some(b"k"), headers, sent_at_ms: Some(5) },
+        Envelope { value: Some(br#"{"a":1}"#), key: Some(b"k"), headers, sent_at_ms: Some(5), stamp: None },
         Envelope { key: Some(b"\0\x07"), ..Envelope::default() },
         Envelope { value: Some(b""), key: Some(b""), ..Envelope::default() },
         Envelope { value: Some(b"\0\0\0\0\x01avro"), ..Envelope::default() },
@@ -523,4 +523,48 @@ fn a_column_of_json_takes_the_usual_way_only_for_what_it_would_show_unchanged() 
     for value in [r#"{"a":1,"a":2}"#, r#"{"a": 1}"#, r#"["\u0041"]"#, "[NaN]", "[01]", "[1,]", "[1}"] {
         assert!(!is_usual(value), "{value}");
     }
+}
+
+#[test]
+fn a_stamp_and_the_frame_of_a_registry_get_columns_and_a_key_keeps_the_name_that_it_had_first() {
+    let values: [&[u8]; 4] = [
+        br#"{"_offset":7}"#,
+        b"\0\0\0\x01\x02{\"a\":1,\"_schema_id\":2}",
+        b"\0\0\0\0\x03{\"a\":NaN}",
+        b"\0\0\0\0\x04{avro}",
+    ];
+    let stamps = [None, Some((2, 40)), Some((0, 1)), Some((2, 41))]
+        .map(|own| own.map(|(partition, count)| Stamp { partition, count }));
+    let (mut rows, mut records) = (Rows::new(Shape::new(&[])), Vec::new());
+    for ((id, value), stamp) in (1..).zip(values).zip(stamps) {
+        let (envelope, mut bytes) =
+            (Envelope { value: Some(value), stamp, ..Envelope::default() }, Vec::new());
+        envelope.write(&mut bytes);
+        rows.add(RecordRef {
+            id: TransId::new(id).unwrap(),
+            type_no: envelope.type_no(),
+            appended_at: None,
+            bytes: &bytes,
+        });
+        records.push((envelope.type_no(), bytes));
+    }
+    let (rows, shape) = (rows.take().unwrap(), rows.into_shape());
+    let longs = |name| {
+        rows.column_by_name(name)
+            .unwrap()
+            .as_primitive::<arrow_array::types::Int64Type>()
+            .iter()
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        [longs("_partition"), longs("kafka$offset")],
+        [[None, Some(2), Some(0), Some(2)], [None, Some(40), Some(1), Some(41)]]
+    );
+    assert_eq!(longs("_schema_id"), [None, Some(258), Some(3), Some(4)]);
+    assert_eq!(
+        (types(&shape).as_str(), shape.next_offsets(), shape.misfits()),
+        ("_offset:long a:long _schema_id_2:long", &[0, 42][..], 1)
+    );
+    let again = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
+    assert_eq!(again.into_iter().map(|record| (record.type_no, record.bytes)).collect::<Vec<_>>(), records);
 }

@@ -42,12 +42,19 @@ pub struct Shape {
     /// Whether a record was an envelope, so that the table has `_key` and the like.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_envelopes: bool,
+    /// The next offset of each partition from 1 on, as far as stamps have shown it. It is there once a record had a stamp, so that
+    /// the table has `_partition` and `_offset`. A log that has lost its records continues with these.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) partitions: Option<Vec<u64>>,
+    /// Whether a value was JSON in the frame of a Schema Registry, so that the table has `_schema_id`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_schema_ids: bool,
     /// The records that are neither JSON nor lines of text.
     pub(super) unread: Count,
     /// The records whose cells have U+FFFD in the place of something that is no character.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) repaired: Count,
-    /// The envelopes whose values begin like those of a Schema Registry. They are not among the unread records.
+    /// The envelopes whose values begin like those of a Schema Registry, and are no JSON. They are not among the unread records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) framed: Count,
     /// Its misfits are the records that are no objects.
@@ -125,6 +132,8 @@ impl Shape {
             pins: pins.to_vec(),
             has_types: false,
             has_envelopes: false,
+            partitions: None,
+            has_schema_ids: false,
             unread: Count::default(),
             repaired: Count::default(),
             framed: Count::default(),
@@ -172,6 +181,11 @@ impl Shape {
     /// Returns the version of the rule for a record.
     pub(super) fn rule_for(&self, record: u64) -> u32 {
         if record < self.rule_2_from { 1 } else { self.rule }
+    }
+
+    /// Returns the next offset of each partition from 1 on. A partition that is missing has had no record.
+    pub fn next_offsets(&self) -> &[u64] {
+        self.partitions.as_deref().unwrap_or_default()
     }
 
     /// Returns the types that people have chosen.

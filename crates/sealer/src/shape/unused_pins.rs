@@ -5,14 +5,33 @@
 use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
-use crate::shape::names::{is_data, new_name};
-use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::names::{is_data, new_name, plain_name};
+use crate::shape::pins::{ITEMS, Pin, path_text};
 use crate::shape::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
 
 /// No real column has a field id from this one on, and no real shape such a version.
 const UNREAL: u32 = 1 << 24;
 
 impl Shape {
+    /// Says why a pin can have no column, if that is so.
+    pub fn obstacle_to(&self, pin: &Pin) -> Option<String> {
+        let shown = self.with_unused_pins();
+        let mut node = &shown.root;
+        for (depth, step) in pin.path.iter().enumerate() {
+            if node.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
+                let (above, kind) = (path_text(pin.path.iter().take(depth).map(String::as_str)), node.kind);
+                let way = if kind == Kind::Json {
+                    format!(": a query finds its keys with {above}->>'KEY'")
+                } else {
+                    String::new()
+                };
+                return Some(format!("{above} is {kind}, so {} can have no column{way}", pin.path()));
+            }
+            node = node.fields.iter().find(|field| field.key == *step)?;
+        }
+        None
+    }
+
     /// Returns the shape that engines see.
     pub(crate) fn with_unused_pins(&self) -> Cow<'_, Shape> {
         if self.pins.is_empty() {
@@ -20,7 +39,11 @@ impl Shape {
         }
         let (mut shown, mut last_id) = (self.clone(), UNREAL);
         let is_crowded = self.root.leaves() >= NESTED_LEAVES_MAX;
-        for pin in &self.pins {
+        // Two columns of one name would make the table unreadable, so such a pin waits for its first value.
+        let is_taken = |step: &String| {
+            self.late_names().into_iter().flatten().any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
+        };
+        for pin in self.pins.iter().filter(|pin| !pin.path.first().is_some_and(is_taken)) {
             add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
         }
         if last_id > UNREAL {

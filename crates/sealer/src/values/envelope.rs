@@ -25,22 +25,73 @@ pub struct Envelope<'a> {
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
     /// The producer's time, in milliseconds since 1970. It is within [`Envelope::TIMES`].
     pub sent_at_ms: Option<i64>,
+    /// Its place in a topic that has several partitions.
+    pub stamp: Option<Stamp>,
+}
+
+/// The partition of a record, and what its offset follows from.
+///
+/// Partition 0 has every record that no other one has, also those without a stamp. So its offsets count the records of the log,
+/// less those of the other partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// The number of its partition.
+    pub partition: u32,
+    /// In partition 0, how many records the other partitions have had before it. In any other, its offset.
+    pub count: u64,
+}
+
+impl Stamp {
+    /// A record with a stamp ends with so many bytes for it.
+    pub const BYTES: usize = 12;
+
+    /// Reads the stamp of a record, and nothing else.
+    pub fn of(type_no: TypeNo, bytes: &[u8]) -> Option<Stamp> {
+        let (partition, count) = bytes
+            .last_chunk::<{ Stamp::BYTES }>()
+            .filter(|_| type_no == Envelope::STAMPED_TYPE)?
+            .split_first_chunk()?;
+        Some(Stamp {
+            partition: u32::from_le_bytes(*partition),
+            count: u64::from_le_bytes(count.try_into().ok()?),
+        })
+    }
+
+    /// Replaces the stamp with which a record ends.
+    pub fn put_on(self, record: &mut [u8]) {
+        if let Some(bytes) = record.last_chunk_mut::<{ Stamp::BYTES }>() {
+            let (partition, count) = bytes.split_at_mut(4);
+            partition.copy_from_slice(&self.partition.to_le_bytes());
+            count.copy_from_slice(&self.count.to_le_bytes());
+        }
+    }
+
+    /// Returns the offset of the record with this stamp and this id.
+    pub fn offset(self, id: u64) -> u64 {
+        if self.partition == 0 { (id - 1).wrapping_sub(self.count) } else { self.count }
+    }
 }
 
 impl<'a> Envelope<'a> {
     /// The type of the records that are envelopes.
     pub const TYPE: TypeNo = TypeNo(u32::from_be_bytes(*b"ENVL"));
 
+    /// The type of those that also have a stamp.
+    pub const STAMPED_TYPE: TypeNo = TypeNo(u32::from_be_bytes(*b"ENVP"));
+
     /// The times that an envelope can have: the years 1970 to 9999.
     pub const TIMES: Range<i64> = 0..253_402_300_800_000;
 
     /// Reads a record. Returns `None` if it is no envelope.
     pub fn read(type_no: TypeNo, bytes: &'a [u8]) -> Option<Envelope<'a>> {
-        let (mut rest, trailer) =
-            bytes.split_last_chunk::<TRAILER_BYTES>().filter(|_| type_no == Envelope::TYPE)?;
+        let stamp = Stamp::of(type_no, bytes);
+        let bytes = if stamp.is_some() { bytes.get(..bytes.len() - Stamp::BYTES)? } else { bytes };
+        let (mut rest, trailer) = bytes
+            .split_last_chunk::<TRAILER_BYTES>()
+            .filter(|_| type_no == Envelope::TYPE || stamp.is_some())?;
         let (time, mut lengths) = trailer.split_first_chunk()?;
         let sent_at_ms = Some(i64::from_le_bytes(*time)).filter(|time| *time != -1);
-        let mut envelope = Envelope { sent_at_ms, ..Envelope::default() };
+        let mut envelope = Envelope { sent_at_ms, stamp, ..Envelope::default() };
         take(&mut rest, length(&mut lengths)?, &mut envelope.value)?;
         take(&mut rest, length(&mut lengths)?, &mut envelope.key)?;
         while !rest.is_empty() {
@@ -52,6 +103,16 @@ impl<'a> Envelope<'a> {
             envelope.headers.push((header[0]?, header[1]));
         }
         sent_at_ms.is_none_or(|time| Envelope::TIMES.contains(&time)).then_some(envelope)
+    }
+
+    /// Returns whether the records of a type are envelopes.
+    pub fn is_type(type_no: TypeNo) -> bool {
+        [Envelope::TYPE, Envelope::STAMPED_TYPE].contains(&type_no)
+    }
+
+    /// Returns the type of its record.
+    pub fn type_no(&self) -> TypeNo {
+        if self.stamp.is_some() { Envelope::STAMPED_TYPE } else { Envelope::TYPE }
     }
 
     /// Returns the value of a record: that in its envelope, or else all its bytes. That of a tombstone is empty.
@@ -73,6 +134,10 @@ impl<'a> Envelope<'a> {
         out.extend_from_slice(&self.sent_at_ms.unwrap_or(-1).to_le_bytes());
         out.extend_from_slice(&length(self.value));
         out.extend_from_slice(&length(self.key));
+        if let Some(stamp) = self.stamp {
+            out.extend_from_slice(&[0; Stamp::BYTES]);
+            stamp.put_on(out);
+        }
     }
 
     /// Returns a key or a header as text. Bytes that are no plain text become `\x` and their hexadecimal digits. So does a
@@ -111,7 +176,7 @@ mod tests {
     #[test]
     fn only_a_whole_record_of_the_reserved_type_is_an_envelope() {
         let headers = vec![(&b"h"[..], Some(&b""[..])), (b"h", None)];
-        let envelope = Envelope { value: Some(b"{}"), key: None, headers, sent_at_ms: Some(5) };
+        let envelope = Envelope { value: Some(b"{}"), key: None, headers, sent_at_ms: Some(5), stamp: None };
         let mut bytes = Vec::new();
         envelope.write(&mut bytes);
         assert_eq!(

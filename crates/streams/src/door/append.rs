@@ -31,7 +31,7 @@ impl Change for Append {
 
     fn check(&self, stream: Option<&Stream>) -> Result<(), Error> {
         let is_named = stream.is_none_or(|stream| stream.named().is_some());
-        if is_named && self.type_no == Envelope::TYPE.0 && self.form != Form::Envelopes {
+        if is_named && Envelope::is_type(rtrans::TypeNo(self.type_no)) && self.form != Form::Envelopes {
             return Err(Error::Invalid(format!(
                 "the type {} is kept for the records that have an envelope",
                 self.type_no
@@ -58,6 +58,9 @@ impl Change for Append {
         {
             drop(Box::pin(timeout(SLOWED_MAX, stream.own()?.output.sealed.notified())).await);
         }
-        stream.log().begin(self).await
+        match self.partition {
+            Some(partition) => Box::pin(stream.begin_in_partition(self, partition)).await,
+            None => stream.log().begin(self).await,
+        }
     }
 }

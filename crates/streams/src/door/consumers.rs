@@ -11,6 +11,7 @@ use crate::log::read::Start;
 use crate::log::record_ref::RecordRef;
 use crate::log::state::LogState;
 use crate::stream::Stream;
+use crate::stream::offsets::{GroupCommitted, GroupPosition, Offset};
 
 /// Makes a consumer that begins here, unless there is one of this name. The answer says whether it is new.
 #[derive(Clone, Debug)]
@@ -40,25 +41,18 @@ pub struct Committed {
 #[derive(Clone, Debug)]
 pub struct Leave(pub String);
 
-/// Sets the position of a group in a stream. The answer says whether the group has got its first one there, or has lost one.
+/// Sets the offsets of a group in some partitions of a stream.
 #[derive(Clone, Debug)]
 pub struct CommitGroup {
     /// The name of the group.
     pub group: String,
-    /// The new position.
-    pub position: GroupPosition,
+    /// The new offsets.
+    pub offsets: Vec<Offset>,
 }
 
-/// Where a group is in a stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupPosition {
-    /// It has read this record. 0 stands for the place before the first record that there has ever been.
-    After(u64),
-    /// It is before the first record that the log has now.
-    First,
-    /// It has no position.
-    Nowhere,
-}
+/// Stores what the members of a group have agreed on, or forgets it. Only the caller reads these bytes.
+#[derive(Clone, Debug)]
+pub struct StoreMembers(pub String, pub Option<Vec<u8>>);
 
 /// Removes a group with its positions in all streams. The answer says whether there was one.
 #[derive(Clone, Debug)]
@@ -94,29 +88,31 @@ impl Change for Leave {
     type Done = ();
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| leave(stream, &self.0))
+        pass.in_thread(move |stream| stream.remove_consumer(&self.0))
     }
 }
 
 impl Change for CommitGroup {
-    type Done = bool;
+    type Done = GroupCommitted;
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        let (streams, consumer) = (pass.streams.clone(), consumer_of(&self.group));
+        let streams = pass.streams.clone();
         pass.in_thread(move |stream| {
-            let position = match self.position {
-                GroupPosition::After(id) => id,
-                GroupPosition::First => stream.reader()?.first_id().get() - 1,
-                GroupPosition::Nowhere => {
-                    return match leave(stream, &consumer) {
-                        Err(Error::NoConsumer(_)) => Ok(false),
-                        left => left.map(|()| true),
-                    };
-                }
-            };
-            streams.note_group(&self.group)?;
-            commit(stream, &consumer, RecordRef::Id(position))
+            if self.offsets.iter().any(|offset| offset.position != GroupPosition::Nowhere) {
+                streams.note_group(&self.group)?;
+            }
+            stream.commit_offsets(&self.group, self.offsets)
         })
+    }
+}
+
+impl Change for StoreMembers {
+    type Done = ();
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        let store =
+            move || pass.streams.open_site()?.dir.save_members(&consumer_of(&self.0), self.1.as_deref());
+        ready(Ok(blocking(store).boxed()))
     }
 }
 
@@ -130,10 +126,11 @@ impl Change for ForgetGroup {
 
 fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, Error> {
     let opened = stream.log().opened()?;
-    opened.readings.commit((&opened.reader, opened.is_foreign), consumer, position, &stream.log().clock)
-}
-
-fn leave(stream: &Stream, consumer: &str) -> Result<(), Error> {
-    let opened = stream.log().opened()?;
-    opened.readings.leave(&opened.reader, consumer)
+    let is_new = opened.readings.commit(
+        (&opened.reader, opened.is_foreign),
+        consumer,
+        position,
+        &stream.log().clock,
+    )?;
+    stream.forget_offsets(consumer).map(|()| is_new)
 }

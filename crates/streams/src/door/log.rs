@@ -5,6 +5,7 @@ use crate::error::{Answer, Error};
 use crate::log::group_name::expect_no_topic;
 use crate::log::keep::Keep;
 use crate::log::trim::{Trim, Trimmed, Truncate, trim, truncate};
+use crate::stream::Stream;
 
 /// Replaces the rules for what a log keeps, and applies them. They count until the program ends, or the settings change.
 #[derive(Clone, Debug)]
@@ -14,7 +15,12 @@ impl Change for Trim {
     type Done = Trimmed;
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| trim(&stream.writer_to_trim()?, &self))
+        pass.in_thread(move |stream| {
+            if !self.force {
+                stream.expect_not_compacted()?;
+            }
+            trim(&stream.writer_to_trim()?, &self)
+        })
     }
 }
 
@@ -25,16 +31,23 @@ impl Change for Truncate {
         Needs { rolls_back: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| {
-            let writer = stream.log().writer()?;
+    async fn begin(self, pass: Pass) -> Result<Answer<Self::Done>, Error> {
+        let stamping = pass.stream()?.stop_stamping().await;
+        let roll_back = move |stream: &Stream| {
+            let (writer, _stamping) = (stream.log().writer()?, stamping);
             if stream.named().is_some() && !self.force {
                 expect_no_topic(writer.reader())?;
             }
-            let trimmed = truncate(&writer, self)?;
-            stream.log().note_rollback(&writer)?;
-            Ok(trimmed)
-        })
+            let (next, consumers) = (writer.next_id(), writer.consumers()?);
+            let trimmed = stream.without_marks(|| {
+                let trimmed = truncate(&writer, self)?;
+                stream.log().note_rollback(&writer).map(|()| trimmed).map_err(Error::from)
+            })?;
+            // The offsets of some partitions may be beyond the end now, although their consumer is not.
+            let moved = consumers.iter().filter(|_| writer.next_id() < next);
+            moved.into_iter().try_for_each(|consumer| stream.forget_offsets(&consumer.name)).map(|()| trimmed)
+        };
+        pass.in_thread(roll_back).await
     }
 }
 

@@ -18,6 +18,7 @@ use crate::registry::Streams;
 use crate::site::claim::Tenure;
 use crate::site::journal::Journal;
 use crate::site::name::table_of;
+use crate::site::settings::Setting;
 use crate::stream::Stream;
 
 /// Something that a caller wants done to a stream.
@@ -36,6 +37,11 @@ pub trait Change: Send + Sized + 'static {
     /// Says why the change is refused.
     fn check(&self, _: Option<&Stream>) -> Result<(), Error> {
         Ok(())
+    }
+
+    /// Returns the settings of the stream that is made for it.
+    fn first_settings(&self) -> &[Setting] {
+        &[]
     }
 
     /// Returns the last record that it has added, if it has done nothing else. Its answer then waits only for that record.
@@ -128,7 +134,9 @@ impl Streams {
     ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C, H>, Error> {
         let needs = change.needs();
         let stream = match (self.admit(to, needs, |stream| change.check(stream)), to) {
-            (Ok(None), To::Name(name)) => Some(Box::pin(self.make_for(name, needs)).await?),
+            (Ok(None), To::Name(name)) => {
+                Some(Box::pin(self.make_for(name, needs, change.first_settings().to_vec())).await?)
+            }
             // Whoever repeats a removal takes this answer for its success.
             (Err(gone @ Error::NoStream(_)), To::Name(name)) if needs.removes_stream => {
                 Box::pin(self.confirm(&table_of(name), || false)).await?;
@@ -235,9 +243,9 @@ impl Streams {
         needs.room.map_or(Ok(()), |bytes| site.take_room(bytes)).map(|()| stream)
     }
 
-    async fn make_for(&self, name: &str, needs: Needs) -> Result<Stream, Error> {
+    async fn make_for(&self, name: &str, needs: Needs, settings: Vec<Setting>) -> Result<Stream, Error> {
         self.ask_store(None, needs).await?;
-        self.make(name).await
+        self.make(name, settings).await
     }
 
     async fn ask_store(&self, stream: Option<&Stream>, needs: Needs) -> Result<(), Error> {

@@ -10,9 +10,9 @@ use crate::site::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::settings::Consent;
 
-/// Makes a stream, unless there is one of this name.
-#[derive(Clone, Copy, Debug)]
-pub struct Make;
+/// Makes a stream with these settings, unless there is one of this name.
+#[derive(Clone, Debug, Default)]
+pub struct Make(pub Vec<Setting>);
 
 /// Stores all of some settings or none. The answer says how many rows they remove at the most.
 #[derive(Clone, Debug)]
@@ -27,6 +27,10 @@ impl Change for Make {
 
     fn needs(&self) -> Needs {
         Needs { makes_stream: true, ..Needs::default() }
+    }
+
+    fn first_settings(&self) -> &[Setting] {
+        &self.0
     }
 
     fn begin(self, _: Pass) -> impl Future<Output = Result<Answer<()>, Error>> + Send {

@@ -27,6 +27,8 @@ pub struct Append {
     pub key: Option<String>,
     /// Which batch of a producer it is. It is then stored once however often it is sent, and its key does not count.
     pub sequence: Option<Sequence>,
+    /// The partition of its envelopes, if they have room for a stamp.
+    pub partition: Option<u32>,
     /// The records.
     pub body: Bytes,
 }
@@ -54,6 +56,8 @@ pub struct Appended {
     pub records: u64,
     /// How safe they are.
     pub reached: Level,
+    /// The offset of the first record in its partition, if this process has stamped it.
+    pub offset: Option<u64>,
 }
 
 impl Append {
@@ -66,6 +70,7 @@ impl Append {
             form: Form::Whole,
             key: None,
             sequence: None,
+            partition: None,
             body: body.into(),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Clock, locked};
-use rtrans::{Moment, Reader};
+use rtrans::{Moment, Reader, TransId};
 
 use crate::error::Error;
 use crate::log::read::Start;
@@ -65,13 +65,7 @@ impl Readings {
         })?;
         let (position, _) = record.find(log)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
-            if read.is_none() && is_foreign {
-                return Err(Error::OldId(
-                    "another log is in the place of the one that this id is of".to_owned(),
-                ));
-            }
-            let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
-            log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))?;
+            expect_unambiguous((log, is_foreign), id, *read, clock)?;
         }
         let is_new = consumer.is_new();
         consumer.reset(position)?;
@@ -85,4 +79,18 @@ impl Readings {
         locked(&self.0).remove(name);
         Ok(())
     }
+}
+
+/// Fails if an id may be that of a record which is gone. `read` is when its sender began to read, if that is known.
+pub(crate) fn expect_unambiguous(
+    (log, is_foreign): (&Reader, bool),
+    id: TransId,
+    read: Option<Moment>,
+    clock: &Clock,
+) -> Result<(), Error> {
+    if read.is_none() && is_foreign {
+        return Err(Error::OldId("another log is in the place of the one that this id is of".to_owned()));
+    }
+    let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
+    log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))
 }

@@ -23,7 +23,12 @@ impl Counting {
             let (appended, (flow, clock)) = (ticket.await?, &*self.flow);
             let now = clock.monotonic();
             locked(flow).add(appended.count, self.bytes as u64, now);
-            Ok(Appended { first: appended.first, records: appended.count, reached: appended.reached })
+            Ok(Appended {
+                first: appended.first,
+                records: appended.count,
+                reached: appended.reached,
+                offset: None,
+            })
         };
         outcome.boxed()
     }

@@ -40,12 +40,12 @@ pub(crate) fn is_of_group(consumer: &str) -> bool {
     consumer.starts_with(AS_IT_IS) || consumer.starts_with(CHANGED)
 }
 
-/// Fails if Kafka's clients use the log. They could not notice that a rollback gives offsets to other records.
+/// Fails if Kafka's clients use the log. Only some of them notice that a rollback gives offsets to other records.
 pub(crate) fn expect_no_topic(log: &Reader) -> Result<(), Error> {
-    let is_produced = log.tail(1).flatten().any(|last| last.type_no == Envelope::TYPE);
+    let is_produced = log.tail(1).flatten().any(|last| Envelope::is_type(last.type_no));
     if is_produced || log.consumers()?.iter().any(|consumer| is_of_group(&consumer.name)) {
         return Err(Error::Unseen(
-            "Kafka's clients use this stream, and would not notice that its last records are replaced"
+            "Kafka's clients use this stream, and some would not notice that its last records are replaced"
                 .to_owned(),
         ));
     }

@@ -91,8 +91,12 @@ impl Keys {
         let mut keys = Keys::default();
         for append in appends.into_iter().filter(|append| append.key.series().is_none()) {
             // Records that were there when the log was opened are durable.
-            let appended =
-                Appended { first: Some(append.first), records: append.count.into(), reached: Level::Disk };
+            let appended = Appended {
+                first: Some(append.first),
+                records: append.count.into(),
+                reached: Level::Disk,
+                offset: None,
+            };
             keys.put(append.key, Arc::new(OnceCell::new_with(Some(appended))));
         }
         keys

@@ -72,7 +72,7 @@ struct Sent {
 }
 
 impl Sequence {
-    fn key(self) -> AppendKey {
+    pub(super) fn key(self) -> AppendKey {
         let ([low, high], [a, b, c, d]) = (self.epoch.to_le_bytes(), self.first.to_le_bytes());
         AppendKey::in_series(self.producer, [low, high, a, b, c, d])
     }
@@ -90,8 +90,12 @@ impl Producers {
         for (sequence, append) in
             appends.iter().filter_map(|append| Some((Sequence::of(append.key)?, append)))
         {
-            let appended =
-                Appended { first: Some(append.first), records: append.count.into(), reached: Level::Disk };
+            let appended = Appended {
+                first: Some(append.first),
+                records: append.count.into(),
+                reached: Level::Disk,
+                offset: None,
+            };
             let producer = producers.get(sequence.producer, room);
             let mut producer = producer.try_lock().expect("nobody else has it yet");
             producer.note(sequence, appended.records, None, ready(Ok(appended)).boxed().shared());
@@ -146,7 +150,7 @@ impl Producer {
     }
 
     /// Returns the outcome of a batch that was sent before, and `None` for the next one.
-    fn admit(&mut self, sequence: Sequence, count: u64) -> Result<Option<Written>, Error> {
+    pub(super) fn admit(&mut self, sequence: Sequence, count: u64) -> Result<Option<Written>, Error> {
         let has_failed = |sent: &Sent| matches!(sent.written.clone().now_or_never(), Some(Err(_)));
         if let Some(failed) = self.batches.iter().position(has_failed) {
             self.next = self.batches.drain(failed..).next().map(|sent| sent.first);
@@ -166,7 +170,7 @@ impl Producer {
         }
     }
 
-    fn note(
+    pub(super) fn note(
         &mut self,
         Sequence { epoch, first, .. }: Sequence,
         count: u64,

@@ -1,7 +1,7 @@
 //! `StreamLog`: the one way of this process to a log. The log can be read at once. It is opened for writing when
 //! it first has to change, and from then on no other process can write it.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwapOption;
@@ -15,10 +15,12 @@ use crate::log::append::{Append, Appended, Form};
 use crate::log::consumers::Readings;
 use crate::log::copied::Copied;
 use crate::log::counting::Counting;
+use crate::log::epochs::{Epochs, epoch_after};
 use crate::log::flow::Flow;
 use crate::log::home::Home;
 use crate::log::idempotency::{KeyRoom, Keys};
 use crate::log::producers::Producers;
+use crate::log::stamping::Stamper;
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
@@ -39,6 +41,8 @@ pub(crate) struct StreamLog {
     pub(crate) refused: AtomicU64,
     /// Changes with each append and each rollback of this process.
     pub(crate) changes: watch::Sender<()>,
+    /// The epoch that began when the log may last have gone back: at the start, a rollback, or the arrival of another log.
+    first_epoch: AtomicI32,
     /// Set if a journal copies it.
     pub(super) copied: OnceLock<Copied>,
 }
@@ -81,6 +85,7 @@ impl StreamLog {
             refusal,
             refused,
             changes,
+            first_epoch: epoch_after(clock.wall()).into(),
             copied: OnceLock::new(),
         }
     }
@@ -116,6 +121,7 @@ impl StreamLog {
             self.home.reader()?
         };
         if generation > 0 {
+            self.begin_epoch();
             tracing::warn!(log = %self.home, "another log is in its place, and is offered from now on");
         }
         Ok(self.put(Opened {
@@ -206,8 +212,26 @@ impl StreamLog {
         self.was_written.load(Ordering::Relaxed)
     }
 
+    /// Returns the earliest epoch whose readers have seen no record that is gone. It waits for nothing.
+    pub(crate) fn first_epoch(&self) -> i32 {
+        self.first_epoch.load(Ordering::Acquire)
+    }
+
+    /// Returns an epoch that no record exceeds. It waits for nothing.
+    pub(crate) fn last_epoch(&self) -> i32 {
+        self.last_opened().map_or(0, |opened| Epochs::of(&opened.reader).last()).max(self.first_epoch())
+    }
+
+    fn begin_epoch(&self) {
+        self.first_epoch.fetch_max(
+            epoch_after(self.clock.wall()).max(self.last_epoch().saturating_add(1)),
+            Ordering::AcqRel,
+        );
+    }
+
     /// Forgets the keys of appends that were rolled back, so that they may be sent again.
     pub(crate) fn note_rollback(&self, log: &Log) -> Result<(), rtrans::Error> {
+        self.begin_epoch();
         self.take_keys(log.keyed_appends()?);
         self.changes.send_replace(());
         Ok(())
@@ -224,6 +248,7 @@ impl StreamLog {
         self.copied.get().inspect(|copied| copied.forget_log());
         let (log, generation) = (self.open_writer()?, old.generation + 1);
         let (reader, readings) = (log.reader().clone(), Arc::default());
+        self.begin_epoch();
         self.put(Opened { reader, writer: Some(log), generation, is_foreign: old.is_foreign, readings });
         self.changes.send_replace(());
         replaced
@@ -269,6 +294,35 @@ impl StreamLog {
         Ok(answer.boxed())
     }
 
+    /// Like [`StreamLog::begin`], for the envelopes of a partition.
+    pub(crate) async fn begin_stamped(
+        self: &Arc<Self>,
+        (append, partition): (Append, u32),
+        (stamper, opened): (&mut Stamper, &Opened),
+    ) -> Result<Answer<Appended>, Error> {
+        let (own, bytes) = (Arc::clone(self), append.body.len());
+        let queued = async {
+            let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
+            let producer = append
+                .sequence
+                .map(|sequence| locked(&self.producers).get(sequence.producer, &self.key_room.producers));
+            let mut producer = match &producer {
+                Some(producer) => Some(producer.lock().await),
+                None => None,
+            };
+            stamper
+                .enqueue(
+                    log,
+                    (append, partition),
+                    producer.as_deref_mut(),
+                    Counting { flow: Arc::clone(&self.flow), bytes },
+                )
+                .await
+        };
+        let written = queued.await.inspect_err(|error| drop(self.note_outcome(Err(error.clone()), bytes)))?;
+        Ok(written.map(move |appended| own.note_outcome(appended, bytes)).boxed())
+    }
+
     /// Tells those who wait for records, or notes why the log has refused an append of so many bytes.
     fn note_outcome(&self, appended: Result<Appended, Error>, bytes: usize) -> Result<Appended, Error> {
         let refusal = match &appended {
@@ -302,7 +356,7 @@ impl StreamLog {
 
     /// Returns the log for an append. Does not check its home, because the writer notices by itself if the log is
     /// replaced.
-    async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
+    pub(crate) async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
         if let Some(opened) = self.last_opened().filter(|opened| opened.is_written()) {
             return Ok(opened);
         }
@@ -358,7 +412,7 @@ impl Opened {
 
     /// Returns whether this process can append. If another process took over the log, or the log was replaced, it
     /// has to be opened again.
-    fn is_written(&self) -> bool {
+    pub(crate) fn is_written(&self) -> bool {
         let is_out = |log: &Log| {
             matches!(
                 log.failure(),

@@ -70,15 +70,17 @@ impl Streams {
         Ok(())
     }
 
-    /// Returns the position of a group in a stream, if it has one.
+    /// Returns whether a group has an offset in a stream.
     ///
     /// # Errors
     /// Those of [`Streams::find`] and of the log.
-    pub fn position_of_group(&self, group: &str, stream: &str) -> Result<Option<u64>, Error> {
-        let stream = self.find(stream)?;
-        let status =
-            stream.expect_numbered().and_then(|()| stream.reader())?.consumer_status(&consumer_of(group))?;
-        Ok(status.map(|status| status.position.map_or(0, rtrans::TransId::get)))
+    pub fn has_position(&self, group: &str, stream: &str) -> Result<bool, Error> {
+        Ok(self.find(stream)?.reader()?.consumer_status(&consumer_of(group))?.is_some())
+    }
+
+    /// Returns what [`StoreMembers`](crate::StoreMembers) has stored, as far as it can be read.
+    pub fn stored_members(&self) -> Vec<Vec<u8>> {
+        self.open_site().map(|site| site.dir.members()).unwrap_or_default()
     }
 
     /// Removes a group with its positions. Returns whether there was one.
@@ -132,7 +134,7 @@ impl Streams {
             let opened = stream.log().opened()?;
             let all = opened.reader.consumers()?.into_iter();
             all.filter(|one| consumers.contains(&one.name)).try_for_each(|one| {
-                let left = opened.readings.leave(&opened.reader, &one.name);
+                let left = stream.remove_consumer(&one.name);
                 stream.named().inspect(|named| named.site.dir.touch(&named.table));
                 left
             })

@@ -12,6 +12,7 @@ use crate::registry::{CHANGES_MAX, Key, Streams, Unreadable};
 use crate::site::OpenSite;
 use crate::site::card::Card;
 use crate::site::name::table_of;
+use crate::site::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::named::Named;
 
@@ -34,17 +35,17 @@ impl Streams {
     }
 
     /// Returns the stream of this name, and makes it if there is none.
-    pub(crate) async fn make(&self, name: &str) -> Result<Stream, Error> {
+    pub(crate) async fn make(&self, name: &str, settings: Vec<Setting>) -> Result<Stream, Error> {
         let (own, name) = (self.clone(), name.to_owned());
         let turn = self.turn_for(&table_of(&name)).await;
         blocking(move || {
             let _turn = turn;
-            own.make_in_turn(&name).and_then(|()| own.get(&name))
+            own.make_in_turn(&name, &settings).and_then(|()| own.get(&name))
         })
         .await
     }
 
-    fn make_in_turn(&self, name: &str) -> Result<(), Error> {
+    fn make_in_turn(&self, name: &str, settings: &[Setting]) -> Result<(), Error> {
         let (site, table) = (self.open_site()?, table_of(name));
         match self.of_table(&table)? {
             Some(known) if known.name() == name => return Ok(()),
@@ -69,7 +70,10 @@ impl Streams {
             }
             state.named += 1;
         }
-        let card = Card::new(name, site.now_ms());
+        let mut card = Card::new(name, site.now_ms());
+        for setting in settings {
+            setting.apply(&mut card, site.now_ms());
+        }
         let made =
             site.dir.make(&table, &card, &self.0.clock).map(|()| self.start(&self.stream_with(card, site)));
         locked(&self.0.state).named -= 1;

@@ -26,10 +26,12 @@ use crate::log::keep::Keep;
 use crate::log::stream_log::StreamLog;
 use crate::output::Output;
 use crate::registry::groups::Groups;
+use crate::site::card::Card;
 use crate::site::copies::TableCopies;
 use crate::site::journal::Journal;
 use crate::site::name::{expect_stream_name, table_in, table_of};
 use crate::site::rules::Rules;
+use crate::site::settings::InForce;
 use crate::site::{OpenSite, Site};
 use crate::stream::named::Named;
 use crate::stream::tending::{Pace, tend_log, tend_output};
@@ -322,6 +324,14 @@ impl Streams {
     /// Returns the rules for what the log of a new stream keeps.
     pub fn keep(&self) -> Vec<Keep> {
         self.0.site.get().map(|site| site.rules().keep.clone()).unwrap_or_default()
+    }
+
+    /// Returns what would hold for a new stream of this name. It waits for nothing.
+    ///
+    /// # Errors
+    /// Fails if the daemon has no named streams.
+    pub fn in_force_for_new(&self, name: &str) -> Result<InForce, Error> {
+        Ok(InForce::of(&Card::of_first(name), &self.open_site()?.rules()))
     }
 
     /// Takes other rules for the named streams, and says where the daemon has copies of their files. No erasure and no removal

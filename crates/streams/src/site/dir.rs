@@ -25,6 +25,9 @@ const STRAYS: &str = "strays";
 pub(super) const CARD: &str = "stream.json";
 pub(super) const ERASURES: &str = "erasures.json";
 pub(super) const GROUPS: &str = "groups.json";
+pub(super) const MEMBERS: &str = "members";
+pub(super) const MARKS: &str = "marks.json";
+pub(super) const OFFSETS: &str = "offsets";
 pub(super) const LOG: &str = "log";
 const NEXT_LOG: &str = "log.next";
 
@@ -71,7 +74,7 @@ impl StreamsDir {
     /// Opens a directory, which no other process can have meanwhile. It is made if necessary.
     pub(crate) fn open(dir: &Path) -> Result<StreamsDir, Error> {
         let dir = StreamsDir { is_real: true, ..StreamsDir::open_on(Disk::open(dir)?, None)? };
-        for folder in [STREAMS, REMOVED, SET_ASIDE] {
+        for folder in [STREAMS, REMOVED, SET_ASIDE, MEMBERS] {
             dir.make_private(Path::new(folder));
         }
         dir.folders(STREAMS)?.iter().for_each(|table| dir.make_log_private(table));
@@ -152,7 +155,7 @@ impl StreamsDir {
     }
 
     /// A write that fails may have changed its file too.
-    fn touching(&self, table: &str, written: io::Result<()>) -> Result<(), Error> {
+    pub(super) fn touching(&self, table: &str, written: io::Result<()>) -> Result<(), Error> {
         self.touch(table);
         Ok(written?)
     }
@@ -390,7 +393,7 @@ impl StreamsDir {
         Ok(entries.filter_map(|entry| entry.name.into_string().ok()).collect())
     }
 
-    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         if_there(self.disk.open_file(path))?.map(|file| file.read_all(FILE_BYTES_MAX)).transpose()
     }
 }
@@ -441,10 +444,10 @@ impl fmt::Debug for StreamsDir {
     }
 }
 
-fn of_stream(table: &str, name: &str) -> PathBuf {
+pub(super) fn of_stream(table: &str, name: &str) -> PathBuf {
     [STREAMS, table, name].into_iter().filter(|part| !part.is_empty()).collect()
 }
 
-fn json(value: &impl Serialize) -> io::Result<Vec<u8>> {
+pub(super) fn json(value: &impl Serialize) -> io::Result<Vec<u8>> {
     serde_json::to_vec(value).map_err(io::Error::other)
 }

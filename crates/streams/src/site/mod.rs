@@ -8,6 +8,7 @@ pub(crate) mod copies;
 pub(crate) mod dir;
 pub(crate) mod identity;
 pub(crate) mod journal;
+mod kafka_files;
 pub(crate) mod name;
 pub(crate) mod room;
 pub(crate) mod rules;

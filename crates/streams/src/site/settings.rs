@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quantity::{parse_duration, show_duration};
+use quantity::{parse_bytes, parse_duration, show_duration};
 use sealer::{Expiry, Upkeep};
 
 use crate::log::keep::Keep;
+use crate::log::mark::PARTITIONS_MAX;
 use crate::site::card::Card;
 use crate::site::name::table_of;
 use crate::site::rules::Rules;
@@ -13,6 +14,9 @@ use crate::site::rules::Rules;
 pub(crate) const EXPIRE: &str = "expire";
 pub(crate) const KEEP: &str = "keep";
 const SEAL_AFTER: &str = "seal-after";
+pub(crate) const PARTITIONS: &str = "partitions";
+const CLEANUP_POLICY: &str = "cleanup-policy";
+const BATCH_BYTES: &str = "batch-bytes";
 
 /// The bound that an option of some run has given to this stream alone. No person can set it.
 const EXPIRE_BY_OPTION: &str = "expire-by-option";
@@ -38,10 +42,49 @@ pub struct InForce {
     pub keep: Vec<Keep>,
     /// How long a record waits at most until it is sealed.
     pub seal_after: Duration,
-    /// The same for people.
+    /// Whether its own setting says that its log keeps all records, so that a short disk takes none.
+    pub is_kept_for_ever: bool,
+    /// How many partitions Kafka's clients see.
+    pub partitions: u32,
+    /// What they expect of its log.
+    pub cleanup: Cleanup,
+    /// The most bytes of a batch of theirs, if it has such a bound.
+    pub batch_bytes_max: Option<u64>,
+    /// The same for people. A setting that only Kafka's clients notice is there only if the stream stores it.
     pub shown: Vec<Shown>,
     /// The bound that an earlier run has given to it, if no rows expire because that bound is missing.
     pub missed_bound: Option<String>,
+}
+
+/// What Kafka's clients expect of a log. No record is removed for its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cleanup {
+    /// Old records may leave it.
+    Delete,
+    /// Every record stays in it.
+    Compact,
+    /// Records leave it by the bounds of `keep` alone.
+    Both,
+}
+
+impl Cleanup {
+    fn parse(text: &str) -> Result<Cleanup, String> {
+        match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
+            ["delete"] => Ok(Cleanup::Delete),
+            ["compact"] => Ok(Cleanup::Compact),
+            ["compact", "delete"] | ["delete", "compact"] => Ok(Cleanup::Both),
+            _ => Err("it is delete, compact, or compact,delete".to_owned()),
+        }
+    }
+
+    /// Returns it as it is typed.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cleanup::Delete => "delete",
+            Cleanup::Compact => "compact",
+            Cleanup::Both => "compact,delete",
+        }
+    }
 }
 
 /// A setting for people.
@@ -72,7 +115,7 @@ pub enum Source {
 
 impl Setting {
     /// The names of all settings.
-    pub const NAMES: [&str; 3] = [EXPIRE, KEEP, SEAL_AFTER];
+    pub const NAMES: [&str; 6] = [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES];
 
     /// Reads a setting. Several bounds are separated by commas, and `default` takes the setting back.
     ///
@@ -115,8 +158,22 @@ pub(crate) fn check(name: &str, text: &str) -> Result<(), String> {
         EXPIRE | EXPIRE_BY_OPTION => bounds(text).map(drop),
         KEEP => keep(text).map(drop),
         SEAL_AFTER => parse_duration(text).map(drop),
+        PARTITIONS => parse_partitions(text).map(drop),
+        CLEANUP_POLICY => Cleanup::parse(text).map(drop),
+        BATCH_BYTES => parse_bytes(text).map(drop),
         _ => Err("this program does not know it".to_owned()),
     }
+}
+
+/// Reads the number of a topic's partitions.
+///
+/// # Errors
+/// Says which numbers there can be.
+pub fn parse_partitions(text: &str) -> Result<u32, String> {
+    text.parse()
+        .ok()
+        .filter(|count| (1..=PARTITIONS_MAX).contains(count))
+        .ok_or_else(|| format!("a topic has 1 to {PARTITIONS_MAX} partitions"))
 }
 
 /// Writes down the bound that an option gives to a stream, so that a later run notices if it is missing.
@@ -167,7 +224,14 @@ impl InForce {
             }
             _ => (general, Source::Default),
         };
-        let keep = card.setting(KEEP).and_then(|text| keep(text).ok()).unwrap_or_else(|| rules.keep.clone());
+        let cleanup = card
+            .setting(CLEANUP_POLICY)
+            .and_then(|text| Cleanup::parse(text).ok())
+            .unwrap_or(Cleanup::Delete);
+        let own_keep = if cleanup == Cleanup::Compact { Some("all") } else { card.setting(KEEP) }
+            .and_then(|text| keep(text).ok());
+        let is_kept_for_ever = own_keep.iter().flatten().any(Keep::is_all);
+        let keep = own_keep.unwrap_or_else(|| rules.keep.clone());
         let seal_after =
             card.setting(SEAL_AFTER).and_then(|text| parse_duration(text).ok()).unwrap_or(rules.seal_after);
         let shown = |name, otherwise: String, source: Option<Source>| {
@@ -180,14 +244,33 @@ impl InForce {
                 stored,
             }
         };
-        let shown = vec![
+        let of_topic =
+            [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES].into_iter().filter(|name| card.setting(name).is_some());
+        let of_topic: Vec<Shown> = of_topic.map(|name| shown(name, String::new(), None)).collect();
+        let mut shown = vec![
             shown(EXPIRE, listed(upkeep.expire.iter().map(ToString::to_string), "never"), Some(source)),
             shown(KEEP, listed(keep.iter().map(ToString::to_string), "all"), None),
             shown(SEAL_AFTER, show_duration(seal_after).replace(" 00s", "").replace(" 00m", ""), None),
         ];
+        for overruled in shown.iter_mut().filter(|shown| shown.name == KEEP && cleanup == Cleanup::Compact) {
+            (overruled.value, overruled.source) = ("all".to_owned(), Source::Stream);
+        }
+        shown.extend(of_topic);
+        let partitions = card.setting(PARTITIONS).and_then(|text| parse_partitions(text).ok()).unwrap_or(1);
+        let batch_bytes_max = card.setting(BATCH_BYTES).and_then(|text| parse_bytes(text).ok());
         let missed_bound =
             card.setting(EXPIRE_BY_OPTION).filter(|_| source == Source::Held).map(str::to_owned);
-        InForce { upkeep, keep, seal_after, shown, missed_bound }
+        InForce {
+            upkeep,
+            keep,
+            seal_after,
+            is_kept_for_ever,
+            partitions,
+            cleanup,
+            batch_bytes_max,
+            shown,
+            missed_bound,
+        }
     }
 
     /// Returns the same as it would be in a run whose options name no stream.

@@ -37,6 +37,8 @@ pub struct Erasing {
     pub in_log: u64,
     /// Who keeps them there.
     pub log_waits_for: Option<String>,
+    /// Whether the log keeps them for as long as its cleanup policy says so.
+    pub is_log_kept: bool,
     /// Why the last step has failed. It is tried again.
     pub failure: Option<String>,
 }
@@ -76,6 +78,23 @@ impl Stream {
         Ok(())
     }
 
+    /// Returns how many other records the log would lose with these, because it loses whole files. `None` if it keeps all.
+    ///
+    /// # Errors
+    /// Those of the log.
+    pub fn others_leaving_with(&self, records: &[u64]) -> Result<Option<u64>, Error> {
+        let (log, mut records) = (self.log().writer()?, records.to_vec());
+        records.retain(|record| (log.first_id().get()..log.next_id().get()).contains(record));
+        records.sort_unstable();
+        records.dedup();
+        let end = records
+            .last()
+            .and_then(|last| TransId::new(*last))
+            .map_or(Ok(log.first_id()), |last| log.file_end_of(last))?;
+        Ok((!self.is_compacted())
+            .then(|| end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
+    }
+
     /// Returns how far its erasures have got.
     ///
     /// # Errors
@@ -98,7 +117,8 @@ impl Stream {
             .map_or(named.in_force().upkeep.grace, |at| at.saturating_sub(now));
         let log_waits_for = in_log.filter(|_| count(Request::is_in_log) > 0);
         let (files_stay_for, in_log) = ((in_files > 0).then_some(left), count(Request::is_in_log));
-        Ok(Erasing { in_table, in_files, files_stay_for, in_log, log_waits_for, failure })
+        let is_log_kept = self.is_compacted();
+        Ok(Erasing { in_table, in_files, files_stay_for, in_log, log_waits_for, is_log_kept, failure })
     }
 
     /// Takes the next steps of its erasures, and returns when to come again. The keeper's own turns end the grace.
@@ -143,6 +163,13 @@ impl Stream {
             return Ok(());
         };
         let log = self.writer_to_trim()?;
+        // Such a log loses no record for an erasure, so that ends only when the log's own bounds have passed the file.
+        if self.is_compacted()
+            && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
+        {
+            locked(&named.erasures.hindrances).in_log = Some("its cleanup-policy".to_owned());
+            return Ok(());
+        }
         let end = TransId::new(last)
             .min(log.next_id().previous())
             .map_or(Ok(TransId::FIRST), |last| log.end_file_of(last))?;
@@ -156,8 +183,12 @@ impl Stream {
             // The table needs the records until it knows their chunks.
             output.refresh()?;
         }
-        let blockers: Vec<String> =
+        let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
+        blockers.extend(
+            (end > log.first_id() && self.is_read_before(end))
+                .then(|| "a Kafka client that is reading".to_owned()),
+        );
         locked(&named.erasures.hindrances).in_log = (!blockers.is_empty()).then(|| blockers.join(", "));
         if !blockers.is_empty() {
             return Ok(());

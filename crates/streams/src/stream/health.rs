@@ -63,6 +63,9 @@ impl Stream {
 
     /// Removes old records for a timer, as far as that is possible now. The stream's health reports a crash.
     pub(crate) fn take_trim(&self, arguments: &Trim) {
+        if self.is_compacted() {
+            return;
+        }
         if let Some(crash) =
             crash_of(|| drop(self.writer_to_trim().and_then(|writer| trim(&writer, arguments))))
         {

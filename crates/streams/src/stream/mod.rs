@@ -7,12 +7,15 @@ mod health;
 pub(crate) mod loss;
 pub(crate) mod named;
 mod numbers;
+pub(crate) mod offsets;
 mod pinning;
+mod readers;
 mod requests;
 pub(crate) mod settings;
 mod strays;
 pub(crate) mod table;
 pub(crate) mod tending;
+pub(crate) mod topic;
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +36,7 @@ use crate::log::stream_log::StreamLog;
 use crate::output::{Backlog, Output, OutputSettings, PlanSource, Sealing};
 use crate::progress::Progress;
 use crate::site::name::RECORDS;
+use crate::site::settings::Cleanup;
 use crate::stream::health::Watched;
 use crate::stream::named::Named;
 
@@ -66,6 +70,9 @@ struct Shared {
     parts: Mutex<Parts>,
     progress: Mutex<Progress>,
     watched: Mutex<Watched>,
+    partitions: topic::Partitions,
+    readers: Mutex<readers::Readers>,
+    turns: offsets::Turns,
     /// Whether its log may keep its file handles.
     is_awake: AtomicBool,
     /// Each step holds this, so that none is still running when it is true.
@@ -105,7 +112,8 @@ impl Stream {
 
     /// Its log is not read yet, so that a thousand streams can start at once.
     pub(crate) fn of(log: StreamLog, scratch: &Scratch, named: Option<Named>) -> Stream {
-        let (log, (progress, watched, is_ended)) = (Arc::new(log), Default::default());
+        let (log, (progress, watched, partitions, readers, turns, is_ended)) =
+            (Arc::new(log), Default::default());
         let guarded = |named: &Named| scratch.guarded_by(Arc::<deaths::Deaths>::clone(&named.deaths));
         let scratch = &named.as_ref().map_or_else(|| scratch.clone(), guarded);
         let own = named.map(Arc::new).map(|named| {
@@ -124,6 +132,9 @@ impl Stream {
             parts,
             progress,
             watched,
+            partitions,
+            readers,
+            turns,
             is_awake,
             is_ended,
         }))
@@ -189,8 +200,24 @@ impl Stream {
         parts.keep.clone()
     }
 
+    /// Returns whether applications keep their state in its log, so that only its own rules remove records.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.named().is_some_and(|named| named.in_force().cleanup != Cleanup::Delete)
+    }
+
+    pub(crate) fn expect_not_compacted(&self) -> Result<(), Error> {
+        if self.is_compacted() {
+            return Err(Error::Unseen(format!(
+                "the stream {} has the cleanup-policy compact, so applications keep their state in its log",
+                self.name()
+            )));
+        }
+        Ok(())
+    }
+
     /// Applies other rules for what its log keeps. They count until its settings change.
     pub(crate) fn keep_for_now(&self, keep: Vec<Keep>) -> Result<(), Error> {
+        self.expect_not_compacted()?;
         // This takes the present settings, so that they do not count as a change afterwards.
         self.keep();
         Keep::apply(&keep, &self.writer_to_trim()?)?;
@@ -204,6 +231,7 @@ impl Stream {
     pub(crate) fn writer_to_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
         self.register(writer.reader())?;
+        self.store_marks();
         Ok(writer)
     }
 

@@ -53,6 +53,9 @@ impl Stream {
         self.prepare_sealing()?;
         let table = output.snapshot()?;
         let pin = table.shape().iter().fold(pin, |pin, shape| shape.with_keys(pin));
+        if let Some(why) = table.shape().and_then(|shape| shape.obstacle_to(&pin)) {
+            return Err(Error::Invalid(why));
+        }
         if table.shape().is_some_and(|shape| shape.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
             if let Some(room) = named.site.room_in_store().filter(|room| *room < needed) {

@@ -6,7 +6,7 @@ use sealer::{Expiry, Upkeep};
 
 use crate::error::Error;
 use crate::site::card::Card;
-use crate::site::settings::{EXPIRE, InForce, KEEP, Setting};
+use crate::site::settings::{EXPIRE, InForce, KEEP, PARTITIONS, Setting};
 use crate::stream::{Own, Stream};
 
 /// What to do about settings that would remove rows.
@@ -25,11 +25,19 @@ impl Stream {
     pub(crate) fn set(&self, settings: &[Setting], consent: Consent) -> Result<u64, Error> {
         let own @ Own { named, output } = self.own()?;
         named.compare()?;
-        let apply = |card: &mut Card, now_ms| settings.iter().for_each(|setting| setting.apply(card, now_ms));
         let mut card = Card::clone(&named.card());
-        apply(&mut card, 0);
+        for setting in settings {
+            setting.apply(&mut card, 0);
+        }
         // An option that names the stream counts only for this run, and nobody is asked when the next one begins.
-        let after = InForce::without_options(&card, &named.site.rules()).upkeep;
+        let InForce { upkeep: after, partitions, .. } = InForce::without_options(&card, &named.site.rules());
+        if partitions < self.partitions() {
+            return Err(Error::Invalid(format!(
+                "{} has {} partitions, and that number can only grow",
+                named.name,
+                self.partitions()
+            )));
+        }
         let has = |name| settings.iter().any(|setting| setting.name == name);
         let is_stricter = has(EXPIRE) && after.is_stricter_than(&named.in_force().upkeep);
         let rows = if is_stricter { self.rows_beyond(own, &after)? } else { 0 };
@@ -42,8 +50,15 @@ impl Stream {
                     named.name
                 )));
             }
-            _ => named.decide(apply)?,
+            _ if partitions > 1 => self.store_first_marks(own)?,
+            _ => {}
         }
+        named.decide(|card, now_ms| {
+            let before = InForce::of(card, &named.site.rules()).partitions;
+            // Another request may have raised the number meanwhile.
+            let taken = settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
+            taken.for_each(|setting| setting.apply(card, now_ms));
+        })?;
         if has(KEEP) {
             host::locked(&self.0.parts).keep.clone_from(&named.in_force().keep);
         }

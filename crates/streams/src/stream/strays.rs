@@ -3,12 +3,16 @@
 //! A daemon that acknowledges from its disk may have records that never reached the bucket, while its successor has put others
 //! there under the same numbers. Both are kept: those of the directory follow, and get the next numbers.
 
+use std::borrow::Cow;
+
 use chunk_store::{ManifestChain, Origin};
 use quantity::counted;
-use rtrans::{AppendKey, Batch, Likeness, Reader, TransId};
+use rtrans::{AppendKey, Batch, Likeness, Reader, RecordRef, TransId, TypeNo};
+use sealer::Stamp;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
+use crate::log::mark::Mark;
 use crate::site::name::SEALER;
 use crate::stream::Stream;
 use crate::stream::requests::Request;
@@ -31,15 +35,19 @@ impl Stream {
         chain.refresh()?;
         let sealer = TransId::after(old.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
         let unsealed = Origin::of(&mut chain)?.first_unsealed(&old).unwrap_or(sealer);
-        let (known, mut count) = (log.keyed_appends()?, 0);
+        let (known, mut count, mut end) = (log.keyed_appends()?, 0, None);
         for batch in old.batches(shared.max(unsealed).max(old.first_id())..old.next_id()) {
             let batch = batch?;
             let key = key_of(&old, batch.first());
             let kept = batch.records().filter(|record| erased.binary_search(&record.id.get()).is_err());
             if known.iter().all(|append| append.key != key) {
+                let kept =
+                    kept.map(|record| self.restamped(record, &mut end)).collect::<Result<Vec<_>, _>>()?;
                 count += log
                     .append_batch(
-                        &kept.fold(Batch::new().key(key), |all, one| all.push(one.type_no, one.bytes)),
+                        &kept
+                            .iter()
+                            .fold(Batch::new().key(key), |all, (type_no, bytes)| all.push(*type_no, bytes)),
                     )?
                     .count;
             }
@@ -54,6 +62,25 @@ impl Stream {
         // The journal may lack an erasure too. Its records have the same numbers in both logs.
         erased.retain(|record| *record < shared.get());
         named.erasures.add_of(erased, log.reader())
+    }
+
+    /// Gives a record the next offset of its partition, because others may have its own by now. `end` has the next offsets.
+    fn restamped<'r>(
+        &self,
+        record: RecordRef<'r>,
+        end: &mut Option<Mark>,
+    ) -> Result<(TypeNo, Cow<'r, [u8]>), Error> {
+        let Some(Stamp { partition, .. }) = Stamp::of(record.type_no, record.bytes) else {
+            return Ok((record.type_no, record.bytes.into()));
+        };
+        let end = match end {
+            Some(end) => end,
+            none => none.insert(self.topic().and_then(|topic| topic.at(topic.ids().end))?),
+        };
+        let (stamp, mut bytes) = (end.stamp(partition), record.bytes.to_vec());
+        stamp.put_on(&mut bytes);
+        end.set(partition, stamp.count + 1);
+        Ok((record.type_no, bytes.into()))
     }
 }
 

@@ -51,7 +51,9 @@ impl Pace {
 
 /// Looks after the log of a stream. It never ends.
 pub(crate) async fn tend_log(stream: Stream, pace: Arc<Pace>) {
-    let is_short = || stream.named().is_some_and(|named| named.site.room.is_short());
+    let is_short = || {
+        stream.named().is_some_and(|named| named.site.room.is_short() && !named.in_force().is_kept_for_ever)
+    };
     let look = async {
         let mut changes = stream.changes();
         loop {

@@ -35,12 +35,37 @@ pub(super) fn run(
     let client = Client::new(server, settings)?;
     let records = condition
         .map_or_else(records, |condition| runtime()?.block_on(records_where(&client, name, condition)))?;
+    // An older daemon cannot say this. Any other failure shows again in the erasure itself.
+    if let Some(effect) = runtime()?.block_on(effect_on_log(&Client::new(server, settings)?, name, &records))
+    {
+        client.notes.say(&effect);
+    }
     if !is_confirmed {
         let StreamRow { table, .. } = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
         let action = format!("erase {} of the table {table} for good", counted(records.len(), "record"));
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
     erase(name, &records, server, settings)
+}
+
+async fn effect_on_log(client: &Client, name: &str, records: &[u64]) -> Option<String> {
+    let body = serde_json::to_vec(records).ok()?;
+    let request = || {
+        client
+            .request(Method::POST, &[name, "erasures"], &[("dry-run", "true")])
+            .header(CONTENT_TYPE, "application/json")
+            .body(body.clone())
+    };
+    let Erasing { is_log_kept, others_leaving_log, .. } = client.ask(request).await.ok()?;
+    if is_log_kept {
+        return Some(format!(
+            "the log of {name} has the cleanup-policy compact, so it keeps these records, and consumers still get them"
+        ));
+    }
+    let others = counted(others_leaving_log.filter(|count| *count > 0)?, "other record");
+    Some(format!(
+        "the log loses whole files, so new consumers will also miss {others}. The table keeps all other rows"
+    ))
 }
 
 async fn records_where(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
@@ -134,10 +159,13 @@ impl Erasing {
             Some(0) => "which are due to be removed".to_owned(),
             _ => format!("for {left} of the grace"),
         };
-        let until = self
-            .log_waits_for
-            .as_ref()
-            .map(|names| format!(", until these consumers have read them: {names}"));
+        let until = self.log_waits_for.as_ref().map(|names| {
+            if self.is_log_kept {
+                ", which has the cleanup-policy compact".to_owned()
+            } else {
+                format!(", until these consumers have read them: {names}")
+            }
+        });
         let places = [
             of(self.in_table, "in the table".to_owned()),
             of(self.in_files, format!("in replaced files and their copies, {stay}")),

@@ -42,6 +42,9 @@ pub(super) struct Erasing {
     pub(super) files_stay_ms: Option<u64>,
     pub(super) in_log: u64,
     pub(super) log_waits_for: Option<String>,
+    #[serde(default)]
+    pub(super) is_log_kept: bool,
+    pub(super) others_leaving_log: Option<u64>,
     pub(super) failure: Option<String>,
     pub(super) beyond_reach: Vec<String>,
 }

@@ -246,6 +246,7 @@ impl Appending {
             form,
             key,
             sequence: None,
+            partition: None,
             body,
         }
     }

@@ -22,6 +22,12 @@ pub(super) struct Wanted {
     keep: Option<String>,
     /// How long a record waits at most until it is sealed, or `default`
     seal_after: Option<String>,
+    /// How many partitions Kafka's clients see. The number can only grow
+    partitions: Option<String>,
+    /// `delete`, `compact`, which keeps every record in the log, `compact,delete`, or `default`
+    cleanup_policy: Option<String>,
+    /// The largest batch that a Kafka producer may send, or `default`
+    batch_bytes: Option<String>,
     /// Also take settings that remove rows
     yes: Option<Switch>,
     /// Count the rows that would be removed, and change nothing
@@ -36,7 +42,14 @@ pub(super) async fn set(call: Call, wanted: Wanted) -> Result<Json<SetReport>, P
         (false, true) => Consent::Given,
         (false, false) => Consent::Missing,
     };
-    let in_query = [("expire", wanted.expire), ("keep", wanted.keep), ("seal-after", wanted.seal_after)];
+    let in_query = [
+        ("expire", wanted.expire),
+        ("keep", wanted.keep),
+        ("seal-after", wanted.seal_after),
+        ("partitions", wanted.partitions),
+        ("cleanup-policy", wanted.cleanup_policy),
+        ("batch-bytes", wanted.batch_bytes),
+    ];
     let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
     let settings = in_query.chain(in_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
     let name = stream.unwrap_or_default();
@@ -59,6 +72,7 @@ fn in_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
             Err(format!("{name} belongs in the query of the address"))
         }
         Value::String(text) => Setting::parse(name, text),
+        Value::Number(count) if name == "partitions" => Setting::parse(name, &count.to_string()),
         Value::Null => Setting::parse(name, "default"),
         other => Err(format!("{name} is {other}, and a setting is a text with a unit, such as \"30d\"")),
     };

@@ -2,13 +2,13 @@
 
 use quantity::milliseconds;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use streams::{AcceptLoss, ERASED_MAX, Erase, Erasing, To};
 
 use crate::reports::loss::LossReport;
 use crate::server::http::body;
-use crate::server::http::call::Call;
-use crate::server::http::parameters::Nothing;
+use crate::server::http::call::{Call, blocking};
+use crate::server::http::parameters::{Nothing, Switch, is_on};
 use crate::server::http::reply::{Json, Problem};
 
 /// Room for the most records, each with 20 digits and some white space.
@@ -31,6 +31,11 @@ pub(super) struct ErasingReport {
     in_log: u64,
     /// The consumers that have not read them yet.
     log_waits_for: Option<String>,
+    /// Whether the log keeps them, because the stream has the cleanup-policy compact.
+    is_log_kept: bool,
+    /// How many other records leave the log with those of this request, because it loses whole files. Their rows stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    others_leaving_log: Option<u64>,
     /// Why the last step has failed. It is tried again.
     failure: Option<String>,
     /// The places where the daemon cannot remove values.
@@ -39,13 +44,32 @@ pub(super) struct ErasingReport {
 
 impl From<Erasing> for ErasingReport {
     fn from(erasing: Erasing) -> ErasingReport {
-        let Erasing { in_table, in_files, files_stay_for, in_log, log_waits_for, failure, .. } = erasing;
+        let Erasing {
+            in_table, in_files, files_stay_for, in_log, log_waits_for, is_log_kept, failure, ..
+        } = erasing;
         let (files_stay_ms, beyond_reach) = (files_stay_for.map(milliseconds), BEYOND_REACH.into());
-        ErasingReport { in_table, in_files, files_stay_ms, in_log, log_waits_for, failure, beyond_reach }
+        ErasingReport {
+            in_table,
+            in_files,
+            files_stay_ms,
+            in_log,
+            log_waits_for,
+            is_log_kept,
+            others_leaving_log: None,
+            failure,
+            beyond_reach,
+        }
     }
 }
 
-pub(super) async fn erase(call: Call, _: Nothing) -> Result<Json<ErasingReport>, Problem> {
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Trying {
+    /// Say what the log would lose, and erase nothing
+    dry_run: Option<Switch>,
+}
+
+pub(super) async fn erase(call: Call, Trying { dry_run }: Trying) -> Result<Json<ErasingReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
     let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
     let unread = |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
@@ -53,7 +77,15 @@ pub(super) async fn erase(call: Call, _: Nothing) -> Result<Json<ErasingReport>,
     if records.len() > ERASED_MAX {
         return Err(Problem::new("too_large", format!("one erasure takes {ERASED_MAX} records at most")));
     }
-    Ok(Json(api.streams().change(To::Name(&stream.unwrap_or_default()), Erase(records)).await?.into()))
+    let name = stream.unwrap_or_default();
+    let (stream, named) = (api.streams().get(&name), records.clone());
+    let others_leaving_log = blocking(move || Ok(stream?.others_leaving_with(&named)?)).await;
+    let (erasing, others_leaving_log) = if is_on(dry_run.as_ref()) {
+        (api.streams().get(&name)?.erasing().await?, others_leaving_log?)
+    } else {
+        (api.streams().change(To::Name(&name), Erase(records)).await?, others_leaving_log.unwrap_or_default())
+    };
+    Ok(Json(ErasingReport { others_leaving_log, ..erasing.into() }))
 }
 
 pub(super) async fn erasures(

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use host::{Clock, locked};
 use kafka_wire::{Code, Node, Outcome, Refusal, Topics};
+use quantity::counted;
 use rtrans::Error as Log;
 use streams::{Change, Error, Stream, Streams, To};
 use tokio::sync::Semaphore;
 
 use crate::server::daemon::Daemon;
-use crate::server::kafka::groups::Meeting;
+use crate::server::kafka::meetings::Meetings;
 use crate::server::refusals::Sender;
 use crate::server::rights::Scope;
 
@@ -32,8 +33,7 @@ const THREADS_MAX: usize = 64;
 pub(super) struct Broker {
     pub(super) daemon: Arc<Daemon>,
     pub(super) streams: Streams,
-    /// The groups that have members. They are not stored, so after a restart all members join again.
-    pub(super) groups: Mutex<HashMap<String, Meeting>>,
+    pub(super) meetings: Meetings,
     said: Mutex<HashMap<String, Duration>>,
     threads: Semaphore,
 }
@@ -47,12 +47,14 @@ pub(super) struct Caller {
     /// The address at which it is to find this broker.
     pub(super) node: Node,
     pub(super) sender: Sender,
+    /// It ends with the connection.
+    pub(super) alive: Arc<()>,
 }
 
 impl Broker {
     pub(super) fn new(daemon: &Arc<Daemon>) -> Broker {
-        let (streams, (groups, said)) = (daemon.streams.clone(), Default::default());
-        Broker { daemon: Arc::clone(daemon), streams, groups, said, threads: Semaphore::new(THREADS_MAX) }
+        let (streams, (meetings, said)) = (daemon.streams.clone(), Default::default());
+        Broker { daemon: Arc::clone(daemon), streams, meetings, said, threads: Semaphore::new(THREADS_MAX) }
     }
 
     /// Prints a message, unless the same one was printed a short while ago.
@@ -114,15 +116,21 @@ impl Caller {
         }
     }
 
-    /// Returns the stream of a partition.
-    pub(super) fn partition(&self, topic: &str, number: i32) -> Outcome<Stream> {
-        let stream = self.broker.streams.find(topic).map_err(refusal)?;
-        if number != 0 {
-            let why =
-                format!("it asks for partition {number} of {topic}, and each topic has only partition 0");
-            return Err(self.told(Code::UnknownTopicOrPartition.because(why)));
-        }
-        Ok(stream)
+    pub(super) fn stream_to_read(&self, topic: &str) -> Outcome<Stream> {
+        self.expect_for(Scope::Read, topic)?;
+        self.broker.streams.find(topic).map_err(refusal)
+    }
+
+    /// Fails unless this is the number of one of so many partitions.
+    pub(super) fn partition_among(&self, stream: &Stream, count: u32, number: i32) -> Outcome<u32> {
+        u32::try_from(number).ok().filter(|number| *number < count).ok_or_else(|| {
+            let why = format!(
+                "it asks for partition {number} of {}, which has {}",
+                stream.name(),
+                counted(count, "partition")
+            );
+            self.told(Code::UnknownTopicOrPartition.because(why))
+        })
     }
 
     /// Waits for a change that needs a thread.

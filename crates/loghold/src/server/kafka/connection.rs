@@ -49,7 +49,14 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, seat: Seat) {
     let budget = &broker.daemon.budget;
     let socket = Impatient::new(socket, seat, while_nobody_waits([&budget.answers, &budget.bodies]));
     let sender = Sender { address: Some(peer.ip().to_canonical()), ..Sender::default() };
-    let mut caller = Caller { broker, client: String::new(), peer: peer.ip().to_canonical(), node, sender };
+    let mut caller = Caller {
+        broker,
+        client: String::new(),
+        peer: peer.ip().to_canonical(),
+        node,
+        sender,
+        alive: Arc::new(()),
+    };
     let Some(tls) = caller.broker.daemon.credentials.tls.as_ref().map(http_server::Tls::acceptor) else {
         return converse(Session::new(caller), socket).await;
     };

@@ -3,11 +3,18 @@
 //! Whenever a member comes or goes, all join again. That makes a new generation. Its leader, which is one of the clients, then
 //! says who reads what, and the broker only passes that on.
 
+mod stored;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_wire::{Code, Described, DescribedMember, Joined, Joining, Member, Outcome, Refusal};
+use kafka_wire::{
+    CONSUMER, Code, Described, DescribedMember, Joined, Joining, Member, Outcome, Refusal, subscribed_topics,
+};
 use tokio::sync::oneshot::{Receiver, Sender, channel};
+
+pub(super) use stored::Stored;
 
 const MEMBERS_MAX: usize = 1000;
 
@@ -25,6 +32,8 @@ pub(super) struct Group {
     protocol: String,
     /// The first one leads.
     members: Vec<Seat>,
+    /// Whether something has changed that a restart must not undo.
+    has_changed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +84,18 @@ impl Group {
         self.members.is_empty()
     }
 
+    /// Returns whether it has to be stored again since the last call.
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Returns the topics that its members read, unless they are no consumers.
+    pub(super) fn topics(&self) -> Option<BTreeSet<String>> {
+        let wishes = self.members.iter().flat_map(|seat| &seat.asked.protocols);
+        let topics = wishes.map(|(_, wishes)| subscribed_topics(wishes).filter(|_| self.kind == CONSUMER));
+        Some(topics.collect::<Option<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+
     /// Estimates the memory of its members.
     pub(super) fn bytes(&self) -> usize {
         self.members.iter().map(|seat| bytes_of(&seat.asked) + seat.assignment.len()).sum()
@@ -96,6 +117,10 @@ impl Group {
             asked.member.id = new_id;
         }
         let (sender, receiver) = channel();
+        if let Some(place) = place.filter(|place| is_new && self.may_return(&asked, *place)) {
+            let _is_received = sender.send(self.take_back(place, (asked, from), now));
+            return Ok(receiver);
+        }
         self.kind.clone_from(&asked.kind);
         let seat = Seat {
             asked,
@@ -112,6 +137,36 @@ impl Group {
         self.rebalance(now);
         self.advance(now);
         Ok(receiver)
+    }
+
+    /// Returns whether a static member that has started anew wants what its earlier self has got.
+    fn may_return(&self, asked: &Joining, place: usize) -> bool {
+        let topics = |wishes: &Bytes| subscribed_topics(wishes).filter(|_| self.kind == CONSUMER);
+        let before = self.members.get(place).and_then(|seat| seat.wishes(&self.protocol));
+        let now = asked.protocols.iter().find(|(name, _)| *name == self.protocol);
+        self.phase == Phase::Stable
+            && asked.kind == self.kind
+            && before.zip(now).is_some_and(|(before, (_, now))| topics(&before) == topics(now))
+    }
+
+    /// The member hears of the leader under its earlier id, so it does not assign anew even if it leads.
+    fn take_back(
+        &mut self,
+        place: usize,
+        (asked, from): (Joining, (String, String)),
+        now: Duration,
+    ) -> Outcome<Joined> {
+        let leader = self.members.first().ok_or_else(unknown_member)?.asked.member.id.clone();
+        let (seat, member) =
+            (self.members.get_mut(place).ok_or_else(unknown_member)?, asked.member.id.clone());
+        (seat.asked, seat.from, seat.heard_at, self.has_changed) = (asked, from, now, true);
+        Ok(Joined {
+            generation: self.generation,
+            protocol: self.protocol.clone(),
+            leader,
+            member,
+            members: Vec::new(),
+        })
     }
 
     fn expect_fit(&self, asked: &Joining, place: Option<usize>) -> Outcome<()> {
@@ -161,7 +216,7 @@ impl Group {
                     .filter(|seat| seat.asked.member.id == id)
                     .for_each(|seat| seat.assignment = assignment.clone());
             }
-            self.phase = Phase::Stable;
+            (self.phase, self.has_changed) = (Phase::Stable, true);
         }
         self.members.get_mut(place).ok_or_else(unknown_member)?.syncing = Some(sender);
         if self.phase == Phase::Stable {
@@ -194,6 +249,7 @@ impl Group {
             self.place_of(member)
         };
         self.members.remove(place?);
+        self.has_changed = true;
         self.rebalance(now);
         self.advance(now);
         Ok(())
@@ -208,6 +264,7 @@ impl Group {
             is_waiting || (!is_late && now.saturating_sub(seat.heard_at) <= time(seat.asked.session_ms))
         });
         if self.members.len() < before {
+            self.has_changed = true;
             self.rebalance(now);
         }
         if matches!(self.phase, Phase::Joining(_)) && self.members.iter().all(|seat| seat.joining.is_some()) {

@@ -1,12 +1,17 @@
-//! The listener for Kafka's clients. It translates their requests into calls of the named streams: a topic is a stream with
-//! one partition, and an offset is the id of a record less one.
+//! The listener for Kafka's clients. It translates their requests into calls of the named streams: a topic is a stream, and
+//! its partitions share the stream's log.
 
 mod broker;
+mod configs;
 mod connection;
 mod fetch;
 mod groups;
+mod meetings;
 mod membership;
+mod offsets;
+mod positions;
 mod produce;
+mod scan;
 mod session;
 mod topics;
 
@@ -39,13 +44,20 @@ pub(super) async fn serve(daemon: &Arc<Daemon>, listener: Option<TcpListener>) {
     // These connections have smaller buffers than those of HTTP.
     let (broker, mut places) =
         (Arc::new(Broker::new(daemon)), Places::new(CONNECTIONS_MAX.min(2 * daemon.budget.connections)));
+    meetings::load(&broker).await;
+    tokio::select! {
+        () = end_of(daemon.running()) => {}
+        () = accept(&broker, &listener, &mut places) => {}
+        () = meetings::tend(&broker) => {}
+    }
+    drop(listener);
+    let _too_slow = timeout(DRAIN_MAX, places.until_empty()).await;
+}
+
+async fn accept(broker: &Arc<Broker>, listener: &TcpListener, places: &mut Places) {
     let connections_max = places.count_max();
     loop {
-        let accepted = tokio::select! {
-            () = end_of(daemon.running()) => break,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
+        match listener.accept().await {
             Ok(_) if !places.make_room(SILENCE_MIN) => {
                 broker.say(format!(
                     "a Kafka client was turned away, because {connections_max} are connected already"
@@ -53,11 +65,9 @@ pub(super) async fn serve(daemon: &Arc<Daemon>, listener: Option<TcpListener>) {
             }
             Ok((socket, _)) => {
                 let seat = Seat::default();
-                places.spawn(seat.clone(), connection::serve(Arc::clone(&broker), socket, seat));
+                places.spawn(seat.clone(), connection::serve(Arc::clone(broker), socket, seat));
             }
             Err(_) => sleep(PAUSE).await,
         }
     }
-    drop(listener);
-    let _too_slow = timeout(DRAIN_MAX, places.until_empty()).await;
 }

@@ -3,9 +3,9 @@
 use budget::Share;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kafka_wire::{Batch, Code, Header, Outcome, Producer, Records, Response, Topics};
-use sealer::Envelope;
-use streams::{Append, Appended, Error, Form, Sequence, To};
+use kafka_wire::{Batch, Code, Header, Outcome, Producer, Records, Refusal, Response, Topics};
+use sealer::{Envelope, Stamp};
+use streams::{Append, Appended, Error, Form, Sequence, Stream, To};
 
 use crate::server::kafka::broker::{Caller, busy, refusal};
 use crate::server::kafka::session::Reply;
@@ -22,11 +22,14 @@ const UNPACKED_BYTES: [usize; 3] = [128 << 10, 2 << 20, BATCH_BYTES_MAX];
 const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// A record grows by at most so many bytes in its envelope, not counting its headers. It takes the others until it is written.
-const ENVELOPE_BYTES: usize = 20;
+const ENVELOPE_BYTES: usize = 20 + Stamp::BYTES;
 const RECORD_OVERHEAD: usize = 64;
 
 /// Records are in memory as they came, in their envelopes, and as the log takes them.
 pub(super) const COPIES: usize = 3;
+
+/// A producer counts its records for each partition. This odd number gives it another id in each, and leaves that in partition 0.
+const MIXING: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The memory of a request. It has one share for all its batches, because it would otherwise wait for itself.
 struct Memory {
@@ -55,10 +58,10 @@ pub(super) async fn produce(
     for (topic, parts) in batches {
         let mut of_topic = Vec::new();
         for (number, batch) in parts {
-            let written = check(caller, acks, &topic, number);
             let written = async {
-                written?;
-                enqueue(caller, &topic, &batch, &mut memory).await
+                let (stream, partition) = check(caller, acks, &topic, (number, batch.len()))?;
+                let written = enqueue(caller, (&stream, partition), &batch, &mut memory).await?;
+                Ok::<_, Refusal>((stream, partition, written))
             }
             .await;
             // The client sends this batch again. The batches that it has sent meanwhile must not overtake it.
@@ -75,13 +78,15 @@ pub(super) async fn produce(
         for (topic, parts) in queued {
             let mut of_topic = Vec::new();
             for (number, written) in parts {
-                let appended = async { written?.await.map_err(|error| caller.told(refusal(error))) }.await;
+                let appended = async {
+                    let (stream, partition, written) = written?;
+                    let appended = written.await.map_err(|error| caller.told(refusal(error)))?;
+                    Ok(offset_of(&caller, (stream, partition), appended).await.map_or(-1, u64::cast_signed))
+                }
+                .await;
                 has_failed |=
                     appended.as_ref().inspect_err(|refusal| caller.count_refused(&topic, refusal)).is_err();
-                of_topic.push((
-                    number,
-                    appended.map(|appended| appended.first.map_or(-1, |first| first.get().cast_signed() - 1)),
-                ));
+                of_topic.push((number, appended));
             }
             topics.push((topic, of_topic));
         }
@@ -94,40 +99,67 @@ pub(super) async fn produce(
     (reply.boxed(), is_last)
 }
 
-fn check(caller: &Caller, acks: i16, topic: &str, number: i32) -> Outcome<()> {
+/// Only the log knows the offset of a batch that was stored before a restart, or while the topic got more partitions.
+async fn offset_of(caller: &Caller, (stream, partition): (Stream, u32), appended: Appended) -> Option<u64> {
+    let first = appended.first?;
+    if appended.offset.is_some() || stream.partitions() == 1 {
+        return appended.offset.or(Some(first.get() - 1));
+    }
+    let in_log = move |_: &Caller| {
+        let topic = stream.topic().ok().filter(|topic| topic.ids().contains(&first))?;
+        Some(topic.at(first).ok()?.offset(partition))
+    };
+    caller.in_thread(in_log).await
+}
+
+fn check(caller: &Caller, acks: i16, topic: &str, (number, len): (i32, usize)) -> Outcome<(Stream, u32)> {
     caller.expect_for(Scope::Append, topic)?;
     if !(-1..=1).contains(&acks) {
         return Err(caller.told(Code::InvalidRequiredAcks.because("acks is one of 0, 1 and all")));
     }
-    caller.partition(topic, number).map(drop)
+    let stream = caller.broker.streams.find(topic).map_err(refusal)?;
+    if let Some(most) =
+        stream.in_force().and_then(|in_force| in_force.batch_bytes_max).filter(|most| len as u64 > *most)
+    {
+        return Err(caller
+            .told(Code::MessageTooLarge.because(format!(
+                "a batch for {topic} has at most {most} bytes, by its max.message.bytes"
+            ))));
+    }
+    caller.partition_among(&stream, stream.partitions(), number).map(|partition| (stream, partition))
 }
 
 async fn enqueue(
     caller: &Caller,
-    topic: &str,
+    (stream, partition): (&Stream, u32),
     bytes: &Bytes,
     memory: &mut Memory,
 ) -> Outcome<impl Future<Output = Result<Appended, Error>> + use<>> {
+    let (topic, stamp) = (stream.name(), (stream.partitions() > 1).then(Stamp::default));
     let queued = async {
         let batch = Batch::read(bytes)?;
         let (records, count) = (unpack(caller, &batch, memory).await?, batch.count);
         let size = records.size() + count * ENVELOPE_BYTES;
         memory.take(caller, (COPIES - 1) * size + count * RECORD_OVERHEAD).await?;
         let body = if size > INLINE_BYTES_MAX * 2 {
-            caller.in_thread(move |_| framed(&records, size)).await
+            caller.in_thread(move |_| framed(&records, stamp, size)).await
         } else {
-            framed(&records, size)
+            framed(&records, stamp, size)
         }?;
         let bytes = (COPIES - 1) * body.len() + count * RECORD_OVERHEAD;
         memory.take(caller, bytes).await?;
         memory.used += bytes;
         let sequence = batch.producer.map(|Producer { id, epoch, sequence }| Sequence {
-            producer: id,
+            producer: id ^ MIXING.wrapping_mul(partition.into()),
             epoch,
             first: sequence,
         });
-        let append =
-            Append { type_no: Envelope::TYPE.0, form: Form::Envelopes, sequence, ..Append::of(body) };
+        let (type_no, partition) = if stamp.is_some() {
+            (Envelope::STAMPED_TYPE.0, Some(partition))
+        } else {
+            (Envelope::TYPE.0, None)
+        };
+        let append = Append { type_no, form: Form::Envelopes, sequence, partition, ..Append::of(body) };
         caller.broker.streams.begin(To::Name(topic), append).await.map_err(refusal)
     };
     queued
@@ -159,12 +191,12 @@ async fn unpack(caller: &Caller, batch: &Batch, memory: &mut Memory) -> Outcome<
 }
 
 /// Returns the envelopes of some records, each after its length.
-fn framed(records: &Records, size: usize) -> Outcome<Vec<u8>> {
+fn framed(records: &Records, stamp: Option<Stamp>, size: usize) -> Outcome<Vec<u8>> {
     let mut body = Vec::with_capacity(size);
     records.each(|record| {
         let mut envelope = Envelope::default();
         (envelope.key, envelope.value, envelope.headers) = (record.key, record.value, record.headers.clone());
-        envelope.sent_at_ms = Some(record.time).filter(|time| *time != -1);
+        (envelope.sent_at_ms, envelope.stamp) = (Some(record.time).filter(|time| *time != -1), stamp);
         if envelope.sent_at_ms.is_some_and(|time| !Envelope::TIMES.contains(&time)) {
             return Err(Code::InvalidTimestamp
                 .because("a timestamp is not within the years 1970 to 9999, counted in milliseconds"));

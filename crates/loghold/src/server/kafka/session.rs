@@ -10,7 +10,7 @@ use kafka_wire::{Api, Code, Header, Node, Outcome, Request, Response};
 
 use crate::server::held::SHORT_BYTES_MAX;
 use crate::server::kafka::broker::{Caller, busy, random};
-use crate::server::kafka::{fetch, groups, produce, topics};
+use crate::server::kafka::{fetch, groups, offsets, positions, produce, topics};
 use crate::server::rights::{Rights, Scope};
 
 /// A longer fetch is answered at once, because it keeps its memory while it waits.
@@ -141,12 +141,21 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
         Request::CreateTopics { topics, is_dry_run } => {
             Response::CreateTopics(topics::create(caller, topics, is_dry_run).await)
         }
-        Request::CreatePartitions { topics } => {
-            Response::CreatePartitions(topics::add_partitions(caller, topics))
+        Request::CreatePartitions { topics, is_dry_run } => {
+            Response::CreatePartitions(topics::add_partitions(caller, topics, is_dry_run).await)
         }
         Request::DeleteTopics { topics } => Response::DeleteTopics(topics::delete(caller, topics).await),
         Request::DescribeConfigs { resources } => {
-            Response::DescribeConfigs(caller.in_thread(|caller| topics::configs(caller, resources)).await)
+            Response::DescribeConfigs(topics::configs(caller, resources))
+        }
+        Request::AlterConfigs { resources, is_incremental, is_dry_run } => {
+            Response::AlterConfigs(topics::alter(caller, resources, is_incremental, is_dry_run).await)
+        }
+        Request::OffsetForLeaderEpoch { epochs } => Response::OffsetForLeaderEpoch(
+            caller.in_thread(move |caller| positions::ends_of_epochs(caller, &epochs)).await,
+        ),
+        Request::OffsetDelete { group, topics } => {
+            Response::OffsetDelete(offsets::delete(caller, &group, topics).await)
         }
         Request::InitProducerId { is_transactional: true } => {
             Response::InitProducerId(Err(no_transactions()))
@@ -156,7 +165,7 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
             Response::InitProducerId(allowed.map(|()| (random() >> 1).cast_signed()))
         }
         Request::ListOffsets { times } => {
-            Response::ListOffsets(caller.in_thread(move |caller| fetch::offsets(caller, &times)).await)
+            Response::ListOffsets(caller.in_thread(move |caller| positions::at_times(caller, &times)).await)
         }
         Request::FindCoordinator { is_for_transaction } => Response::FindCoordinator(if is_for_transaction {
             Err(no_transactions())
@@ -169,13 +178,13 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
         }
         Request::Heartbeat(member) => Response::Heartbeat(groups::heartbeat(caller, &member)),
         Request::LeaveGroup { group, members } => {
-            Response::LeaveGroup(groups::leave(caller, &group, members))
+            Response::LeaveGroup(groups::leave(caller, &group, members).await)
         }
         Request::OffsetCommit { member, offsets } => {
-            Response::OffsetCommit(groups::commit(caller, &member, offsets).await)
+            Response::OffsetCommit(offsets::commit(caller, &member, offsets).await)
         }
         Request::OffsetFetch { group, topics } => {
-            caller.in_thread(move |caller| groups::committed(caller, &group, topics)).await
+            caller.in_thread(move |caller| offsets::committed(caller, &group, topics)).await
         }
         Request::ListGroups => Response::ListGroups(caller.in_thread(groups::list).await),
         Request::DescribeGroups { groups } => {

@@ -10,7 +10,7 @@ use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::rows::Slot;
 use crate::shape::rows::usual::Quoted;
 use crate::shape::tree::{
-    FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node, SHALLOW_LEAVES_MAX,
+    DEPTH_MAX, FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node, SHALLOW_LEAVES_MAX,
 };
 use crate::values::json::Json;
 use crate::values::value::Cell;
@@ -20,6 +20,7 @@ pub(super) struct Fold<'s> {
     pub(super) record: u64,
     pub(super) has_rule_2: bool,
     pub(super) pins: &'s [Pin],
+    pub(super) late_names: [Option<&'static str>; 2],
     pub(super) last_id: &'s mut u32,
     pub(super) changes: &'s mut u32,
     pub(super) leaves: &'s mut usize,
@@ -42,7 +43,7 @@ pub(super) struct Notes<'a> {
     pub(super) exact: Option<Json<'a>>,
 }
 
-impl Fold<'_> {
+impl<'s> Fold<'s> {
     /// Puts a value into a column's cell number `at`, and returns what that does not show.
     #[inline]
     fn split<'a>(
@@ -195,21 +196,23 @@ impl Fold<'_> {
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
         let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
         let is_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
+        let may_be_struct =
+            self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_crowded;
+        let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
         let (kind, has_twin) = match (pin, first_kind(key, (depth, fields_max), value)) {
             (Some(pin), _) => (pin.kind, false),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
-            (None, (Kind::Struct, _))
-                if self.has_rule_2 && names_labels(path.step) && !self.has_pin_below(path) =>
-            {
-                (Kind::Json, false)
-            }
+            (None, _) if below.is_some() => (Kind::Struct, false),
+            (None, (Kind::Struct, _)) if self.has_rule_2 && names_labels(path.step) => (Kind::Json, false),
             (None, (kind, _)) if kind.is_nested() && (is_long || is_crowded) => (Kind::Json, false),
             (None, chosen) => chosen,
         };
         *self.last_id += 2;
         *self.changes += 1;
         *self.leaves += usize::from(!kind.is_nested());
-        let others = parent.fields.iter().map(|field| field.name.as_str());
+        let late_names = self.late_names.into_iter().flatten().filter(|_| is_at_top);
+        let others =
+            parent.fields.iter().map(|field| field.name.as_str()).chain(late_names.map(|name| name as &str));
         let name = if parent.kind == Kind::List {
             "element".to_owned()
         } else {
@@ -222,12 +225,26 @@ impl Fold<'_> {
             is_pinned: pin.is_some(),
             ..Node::new(*self.last_id, (path.step, name), kind, self.record)
         });
+        // Parquet has no struct without a field, and all keys of this value may be data.
+        if let Some((step, column)) =
+            below.filter(|_| kind == Kind::Struct).zip(parent.fields.last_mut().zip(slot.fields.last_mut()))
+        {
+            self.new_column(column, &Path { step, above: Some(path) }, &Json::Map(Vec::new()));
+        }
         Some(parent.fields.len() - 1)
     }
 
-    fn has_pin_below(&self, path: &Path<'_>) -> bool {
-        let mut above = self.pins.iter().filter_map(|pin| pin.path.get(..path.steps().count()));
-        above.any(|steps| steps.iter().rev().map(String::as_str).eq(path.steps()))
+    /// Returns the next key on the way to a pinned column within an object, which then has to be a struct.
+    fn step_to_pin(&self, path: &Path<'_>) -> Option<&'s str> {
+        self.pins.iter().find_map(|pin| {
+            let (above, below) = pin.path.split_at_checked(path.steps().count())?;
+            let is_open = !below.iter().any(|step| step == ITEMS)
+                && !below.iter().rev().skip(1).any(|step| is_data(step));
+            below
+                .first()
+                .filter(|_| is_open && above.iter().rev().map(String::as_str).eq(path.steps()))
+                .map(String::as_str)
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use host::{Disk, File, Kind, if_there};
 
 use crate::error::Error;
 use crate::site::card::Card;
-use crate::site::dir::{CARD, ERASURES, GROUPS, LOG, REMOVED};
+use crate::site::dir::{CARD, ERASURES, GROUPS, LOG, MARKS, MEMBERS, OFFSETS, REMOVED};
 use crate::site::journal::image::{Content, DataFile, EDGE_BYTES};
 
 /// The small files and folders of a log that cannot be made again.
@@ -24,12 +24,12 @@ pub(super) fn small_files(
     card: Option<Content>,
 ) -> Result<BTreeMap<String, Content>, Error> {
     let names: Vec<String> = match folder {
-        "" => vec![GROUPS.to_owned()],
+        "" => vec![GROUPS.to_owned(), MEMBERS.to_owned()],
         _ if folder.starts_with(REMOVED) => vec![CARD.to_owned()],
         _ => OF_LOG
             .iter()
             .map(|name| format!("{LOG}/{name}"))
-            .chain([CARD, ERASURES].map(str::to_owned))
+            .chain([CARD, ERASURES, MARKS, OFFSETS].map(str::to_owned))
             .collect(),
     };
     let mut files = BTreeMap::new();

@@ -10,7 +10,7 @@ use host::{Disk, if_there};
 use rtrans::{Reader, TransId};
 
 use crate::error::Error;
-use crate::site::dir::{GROUPS, LOG, REMOVED, STREAMS, StreamsDir};
+use crate::site::dir::{GROUPS, LOG, MEMBERS, REMOVED, STREAMS, StreamsDir};
 use crate::site::journal::image::{Extent, Image, LogImage, Source};
 use crate::site::journal::local;
 use crate::site::journal::object::{Name, bytes_of};
@@ -87,6 +87,15 @@ pub(super) fn restore_all(
     match found.image.0.get("").and_then(|root| root.files.get(GROUPS)) {
         Some(groups) => dir.disk().publish_file(Path::new(GROUPS), &groups.0)?,
         None => drop(if_there(dir.disk().remove_file(Path::new(GROUPS)))?),
+    }
+    if_there(dir.disk().remove_tree(Path::new(MEMBERS)))?;
+    let files = found.image.0.get("").into_iter().flat_map(|root| &root.files);
+    for (place, (name, members)) in files.filter(|(name, _)| name.starts_with(MEMBERS)).enumerate() {
+        if place == 0 {
+            dir.make_folder(MEMBERS)?;
+        }
+        pulse();
+        dir.disk().publish_file(Path::new(name), &members.0)?;
     }
     Ok(())
 }

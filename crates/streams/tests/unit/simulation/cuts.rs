@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use host::sim::{SimDisk, repetitions};
 
 use super::machine::{Machine, World, record};
-use crate::{Append, CommitGroup, Erase, ForgetGroup, GroupPosition, IfClaimed, To};
+use crate::{Append, Erase, ForgetGroup, IfClaimed, To};
 
 const NAME: &str = "orders";
 
@@ -24,9 +24,7 @@ fn two_histories() -> (World, SimDisk) {
     append(&world, &first, 1..=3);
     world.settle(&first);
     append(&world, &first, 4..=6);
-    world
-        .change(&first, NAME, CommitGroup { group: "mailer".to_owned(), position: GroupPosition::After(4) })
-        .unwrap();
+    world.commit(&first, NAME, "mailer", 4).unwrap();
     world.change(&first, NAME, Erase(vec![5])).unwrap();
     first.disk.crash();
     let second = world.start(&SimDisk::new(2), IfClaimed::TakeOver).unwrap();
@@ -46,7 +44,7 @@ fn a_directory_that_comes_back_keeps_its_records_keys_positions_and_erasures_whe
         let was_cut = disk.calls() >= cut;
         disk.crash();
         let back = world.start(&disk, IfClaimed::TakeOver).unwrap();
-        assert_eq!(back.streams.position_of_group("mailer", NAME).unwrap(), Some(8));
+        assert_eq!(back.position_of("mailer", NAME), Some(8));
         assert_eq!(append(&world, &back, 6..=7), [10, 11], "a repeat gets the new number of its record");
         world.wait(back.streams.change(To::All, ForgetGroup("mailer".to_owned()))).unwrap();
         world.settle(&back);

@@ -15,8 +15,8 @@ use super::machine::{GRACE, Machine, NoCopies, SEAL_AFTER, TASKS, World, record,
 use crate::site::dir::StreamsDir;
 use crate::site::rules::tests::rules;
 use crate::{
-    Ack, Append, Beginning, CommitGroup, Erase, Error, ForgetGroup, GroupPosition, IfClaimed,
-    JournalSettings, Remove, Rules, Sight, Site, Standby, Streams, To,
+    Ack, Append, Beginning, Erase, Error, ForgetGroup, IfClaimed, JournalSettings, Remove, Rules, Sight,
+    Site, Standby, Streams, To,
 };
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
@@ -65,10 +65,7 @@ fn ask(world: &World, daemon: &Daemon, (which, wish): (usize, Wish)) -> Result<u
             world.change(machine, name, append).map(|done| done.first.unwrap().get())
         }
         Wish::Erase { number, .. } => world.change(machine, name, Erase(vec![number])).map(|_| 0),
-        Wish::Commit { number } => {
-            let commit = CommitGroup { group: GROUP.to_owned(), position: GroupPosition::After(number) };
-            world.change(machine, name, commit).map(|_| 0)
-        }
+        Wish::Commit { number } => world.commit(machine, name, GROUP, number).map(|()| 0),
         Wish::Remove => match world.change(machine, name, Remove) {
             Err(Error::NoStream(_)) => Ok(0),
             removed => removed.map(|()| 0),
@@ -334,11 +331,7 @@ impl Run {
             let mut rows = self.world.rows(&stream);
             rows.retain(|uid, _| !self.gone.contains(uid));
             assert_eq!(rows, promised.rows, "{name}");
-            assert_eq!(
-                owner.machine.streams.position_of_group(GROUP, name).unwrap(),
-                promised.position,
-                "{name}"
-            );
+            assert_eq!(owner.machine.position_of(GROUP, name), promised.position, "{name}");
         }
     }
 

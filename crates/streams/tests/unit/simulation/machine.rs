@@ -142,3 +142,23 @@ pub(super) fn take_turn(stream: &Stream, task: u64) {
         _ => stream.take_look(),
     });
 }
+
+impl World {
+    /// Lets a group commit that it has read a record.
+    pub(super) fn commit(&self, machine: &Machine, name: &str, group: &str, last: u64) -> Result<(), Error> {
+        let offset = crate::Offset {
+            partition: 0,
+            position: crate::GroupPosition::Before(last),
+            epoch: None,
+            text: String::new(),
+        };
+        let commit = crate::CommitGroup { group: group.to_owned(), offsets: vec![offset] };
+        self.change(machine, name, commit)?.outcomes.into_iter().collect()
+    }
+}
+
+impl Machine {
+    pub(super) fn position_of(&self, group: &str, name: &str) -> Option<u64> {
+        self.streams.find(name).unwrap().offsets_of(group).unwrap().get(&0).map(|(offset, _)| *offset)
+    }
+}

@@ -8,10 +8,7 @@ use sealer::{Pin, SealedTables};
 
 use super::machine::{Machine, TASKS, World, record, take_turn};
 use super::model::{Fate, Life, Row};
-use crate::{
-    Append, CommitGroup, Consent, Erase, Error, ForgetGroup, Form, GroupPosition, IfClaimed, Remove, Set,
-    Setting, To,
-};
+use crate::{Append, Consent, Erase, Error, ForgetGroup, Form, IfClaimed, Remove, Set, Setting, To};
 
 const NAMES: [&str; 2] = ["orders", "Web-Logs"];
 const GROUP: &str = "mailer";
@@ -125,9 +122,8 @@ impl Run {
         };
         let last =
             (log.next_id().get() - 1).saturating_sub(self.random.below(3)).max(log.first_id().get() - 1);
-        let commit = CommitGroup { group: GROUP.to_owned(), position: GroupPosition::After(last) };
         self.lives[which].position =
-            self.world.change(&self.machine, NAMES[which], commit).ok().map(|_| last);
+            self.world.commit(&self.machine, NAMES[which], GROUP, last).ok().map(|()| last);
     }
 
     /// A removal that has no answer is repeated, as a person would do.
@@ -229,7 +225,7 @@ impl Run {
                 "{:?}",
                 about.settings
             );
-            let position = self.machine.streams.position_of_group(GROUP, name).unwrap();
+            let position = self.machine.position_of(GROUP, name);
             assert!(
                 life.position.is_none() || position == life.position,
                 "{position:?} is not {:?}",

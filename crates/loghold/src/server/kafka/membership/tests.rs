@@ -82,3 +82,55 @@ fn a_static_member_takes_the_place_of_its_earlier_self() {
     group.leave(&instance(""), AT(0)).unwrap();
     assert!(group.is_empty());
 }
+
+/// Returns a consumer's wishes for one topic.
+fn subscribing(member: Member, topic: u8) -> Joining {
+    let wishes = Bytes::from(vec![0, 0, 0, 0, 0, 1, 0, 1, topic, 0xff, 0xff, 0xff, 0xff]);
+    Joining { protocols: vec![("range".to_owned(), wishes)], ..asking(member, &[]) }
+}
+
+#[test]
+fn a_static_member_gets_its_assignment_back_unless_it_wants_other_topics() {
+    let (mut group, instance) =
+        (Group::default(), |id| Member { instance: Some("one".to_owned()), ..member(id, 1) });
+    let join = |group: &mut Group, id: &str, topic| {
+        group
+            .join(subscribing(instance(""), topic), id.to_owned(), Default::default(), AT(0))
+            .unwrap()
+            .try_recv()
+            .unwrap()
+            .unwrap()
+    };
+    join(&mut group, "old", b'a');
+    group.sync(&instance("old"), vec![("old".to_owned(), "yours".into())], AT(0)).unwrap();
+    let joined = join(&mut group, "new", b'a');
+    assert_eq!((joined.generation, joined.leader.as_str(), joined.member.as_str()), (1, "old", "new"));
+    assert_eq!(
+        group.sync(&instance("new"), Vec::new(), AT(0)).unwrap().try_recv().unwrap(),
+        Ok("yours".into())
+    );
+    assert_eq!(group.topics(), Some(["a".to_owned()].into()));
+    assert_eq!(join(&mut group, "third", b'b').generation, 2);
+}
+
+#[test]
+fn a_restored_group_goes_on_where_it_was() {
+    let restarted = |group: &mut Group| {
+        assert!(group.take_change());
+        Group::restored(
+            "g",
+            serde_json::from_str(&serde_json::to_string(&group.stored()).unwrap()).unwrap(),
+            AT(100),
+        )
+    };
+    let mut group = of_two();
+    group.sync(&member("a", 2), vec![("b".to_owned(), "yours".into())], AT(0)).unwrap();
+    let mut stable = restarted(&mut group);
+    assert_eq!(stable.describe(), group.describe());
+    assert_eq!(code(stable.heartbeat(&member("b", 2), AT(105))), None);
+    stable.leave(&member("a", 2), AT(105)).unwrap();
+    assert_eq!(
+        code(restarted(&mut stable).heartbeat(&member("b", 2), AT(105))),
+        Some(Code::RebalanceInProgress)
+    );
+}

@@ -1,0 +1,209 @@
+"""What Kafka's applications need: partitions, settings, groups that outlive the daemon, and epochs."""
+
+import contextlib
+import json
+import random
+import shutil
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+
+import pytest
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Message, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
+
+from hold import RUN_SECONDS_MAX, until
+from kafka import KafkaConsumer
+from kafka import TopicPartition as Partition
+from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from test_kafka import BROKER, member, refused, send, take
+from test_limits import FIXTURES
+from test_named_streams import sealed
+from test_query import rows
+
+
+def make(name: str, partitions: int = 1, replicas: int = 1, **settings: str) -> None:
+    admin = AdminClient(BROKER)
+    config = {key.replace("_", "."): value for key, value in settings.items()}
+    admin.create_topics([NewTopic(name, partitions, replicas, config=config)])[name].result(RUN_SECONDS_MAX)
+
+
+def described(topic: str, *names: str) -> list[str]:
+    admin = AdminClient(BROKER)
+    [answer] = admin.describe_configs([ConfigResource("topic", topic)]).values()
+    return [answer.result(RUN_SECONDS_MAX)[name].value for name in names]
+
+
+@contextlib.contextmanager
+def reading(starts: dict[int, int], **settings: object) -> Iterator[Consumer]:
+    with contextlib.closing(Consumer(BROKER | {"group.id": "g", "enable.auto.commit": False, "auto.offset.reset": "earliest"} | settings)) as consumer:
+        consumer.assign([TopicPartition("t", partition, offset) for partition, offset in starts.items()])
+        yield consumer
+
+
+def places(found: list[Message]) -> list[tuple[int, int, int]]:
+    return sorted((one.partition(), one.offset(), json.loads(one.value())["n"]) for one in found)
+
+
+def numbered(numbers: range, padding: int = 0) -> list[dict[str, object]]:
+    return [{"value": json.dumps({"n": n, "padding": "x" * padding})} for n in numbers]
+
+
+def test_each_partition_has_offsets_without_gaps_through_growth_kills_and_trims(idle: Daemon) -> None:
+    print("seed", seed := random.randrange(1 << 32))
+    dice, expected, count = random.Random(seed), list[tuple[int, int, int]](), 1
+    options = ("--seal-after", "1s")
+    idle.serve(*options)
+
+    def note(partition: int) -> int:
+        expected.append((partition, sum(own == partition for own, _, _ in expected), len(expected)))
+        return len(expected) - 1
+
+    for grown in (3, 3, 5, 5):
+        idle.post("t", json.dumps({"n": note(0)}).encode())
+        before, partitions = len(expected), [dice.randrange(count) for _ in range(300)]
+        records = [{"partition": own, "value": json.dumps({"n": note(own), "padding": "x" * dice.randrange(4000)})} for own in partitions]
+        assert sorted(send("t", *records, **{"enable.idempotence": True, "batch.size": 20_000})) == sorted(offset for _, offset, _ in expected[before:])
+        if grown > count:
+            admin = AdminClient(BROKER)
+            admin.create_partitions([NewPartitions("t", count := grown)])["t"].result(RUN_SECONDS_MAX)
+        idle.kill()
+        idle.serve(*options)
+        starts = {own: dice.randint(0, sum(other == own for other, _, _ in expected)) for own in range(count)}
+        wanted = sorted(one for one in expected if one[1] >= starts[one[0]])
+        with reading(starts, **{"max.partition.fetch.bytes": dice.choice([3000, 50_000, 1 << 20])}) as consumer:
+            assert places(take(consumer, len(wanted))) == wanted
+    sealed(idle)
+    # The first rows are older than the columns.
+    found = rows("SELECT coalesce(_partition, 0) AS p, coalesce(_offset, _record - 1) AS o, n FROM t WHERE _partition IS NOT NULL OR n <= 301")
+    assert len(found) >= len(expected) - 3 and {tuple(row.values()) for row in found} <= set(expected)
+    idle.run("stream", "erase", "t", "--yes", stdin=str(len(expected)).encode())
+    idle.kill()
+    for marks in (idle.place / "data").rglob("marks.json"):
+        marks.unlink()
+    idle.serve(*options)
+    ends = [sum(other == own for other, _, _ in expected) for own in range(count)]
+    assert [send("t", {"partition": own, "value": b"{}"}) for own in range(count)] == [[end] for end in ends]
+
+
+def test_members_share_partitions_and_notice_no_restart(idle: Daemon) -> None:
+    idle.serve("--kafka-partitions", "4")
+    send("t", *[record | {"partition": n % 4} for n, record in enumerate(numbered(range(8)))])
+    manual = {"enable.auto.commit": False}
+    with member("g", "t", **manual) as first, member("g", "t", **manual) as second:
+        until(lambda: first.poll(0.05) is not second.poll(0.05) or len(first.assignment()) == len(second.assignment()) == 2, "both have two")
+        until(lambda: not first.poll(0.05) and not second.poll(0.05) and len(first.assignment()) == len(second.assignment()) == 2, "both keep two")
+        ids, own = [first.memberid(), second.memberid()], first.assignment()[0].partition
+        idle.kill()
+        idle.serve()
+        [done] = first.commit(offsets=[TopicPartition("t", own, 1, metadata="é 1")], asynchronous=False)
+        assert done.error is None
+        idle.kill()
+        idle.serve()
+        offsets = second.committed([TopicPartition("t", number) for number in range(4)], RUN_SECONDS_MAX)
+        assert [(one.partition, one.offset, one.metadata) for one in offsets if one.offset >= 0] == [(own, 1, "é 1")]
+        assert [first.memberid(), second.memberid()] == ids
+        admin = AdminClient(BROKER)
+        assert sorted(one.member_id for one in admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members) == sorted(ids)
+    idle.kill()
+    idle.serve()
+    assert admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members == []
+    [listed] = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("g")]).values()
+    assert [(one.partition, one.offset) for one in listed.result(RUN_SECONDS_MAX).topic_partitions] == [(own, 1)]
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_a_reader_goes_back_with_its_log(idle: Daemon, partitions: int) -> None:
+    """An older copy of the directory comes back, so that the same offsets get other records."""
+    idle.serve("--kafka-partitions", str(partitions))
+    own = {"partition": partitions - 1}
+    send("t", *[record | own for record in numbered(range(5))])
+    idle.kill()
+    shutil.copytree(idle.place / "data", idle.place / "copy", ignore=shutil.ignore_patterns(".ask"))
+    idle.serve()
+    send("t", *[record | own for record in numbered(range(5, 10))])
+    with reading({partitions - 1: 0}) as consumer:
+        take(consumer, 10)
+        idle.kill()
+        shutil.rmtree(idle.place / "data")
+        (idle.place / "copy").rename(idle.place / "data")
+        # Epochs count half seconds.
+        time.sleep(0.6)
+        idle.serve("--kafka", "127.0.0.1:9093")
+        send("t", *[record | own for record in numbered(range(10, 20))], **{"bootstrap.servers": "127.0.0.1:9093"})
+        idle.kill()
+        idle.serve()
+        assert [n for _, _, n in places(take(consumer, 10))] == list(range(10, 20))
+
+
+def test_an_erasure_waits_for_a_reader_and_says_what_leaves(daemon: Daemon) -> None:
+    send("t", *numbered(range(1000), 1000))
+    with reading({0: 0}, **{"queued.max.messages.kbytes": 20, "max.partition.fetch.bytes": 20_000, "fetch.queue.backoff.ms": 10}) as consumer:
+        take(consumer, 10)
+        erased = daemon.run("stream", "erase", "t", "--yes", stdin=b"1000")
+        assert "999 other records" in erased.stderr and "a Kafka client that is reading" in erased.stdout
+        assert [one.offset() for one in take(consumer, 989)] == list(range(10, 999))
+    until(lambda: daemon.ask("/v1/streams/t/erasures")["in_log"] == 0, "the record has left the log")
+
+
+def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
+    idle.serve("--keep", "1s", "--expire", "2s", "--seal-after", "1s")
+    make("t", cleanup_policy="compact", retention_ms="1000")
+    send("t", *numbered(range(3)))
+    send("plain", *numbered(range(3)))
+    erased = idle.run("stream", "erase", "t", "--yes", stdin=b"2")
+    assert "keeps these records" in erased.stderr and "cleanup-policy compact" in erased.stdout
+    with reading({0: 0}) as consumer:
+        until(lambda: consumer.get_watermark_offsets(TopicPartition("plain", 0), RUN_SECONDS_MAX) == (3, 3), "the other topic is empty")
+        assert consumer.get_watermark_offsets(TopicPartition("t", 0), RUN_SECONDS_MAX) == (0, 3)
+    assert described("t", "cleanup.policy", "retention.ms") == ["compact", "-1"]
+
+
+def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:
+    idle.serve("--expire", "30d", "--kafka-accept-replicas")
+    make("t", 4, 3, retention_ms="3600000", retention_bytes="1000", max_message_bytes="2000", min_insync_replicas="2", segment_ms="5")
+
+    def stored() -> dict[str, str]:
+        return {one["name"]: one["value"] for one in idle.ask("/v1/streams/t")["settings"]}
+
+    assert stored() == {"expire": "30d 00h", "keep": "1h,4000B", "seal-after": "1m", "partitions": "4", "batch-bytes": "2000B"}
+    assert send("t", {"value": bytes(3000)}) == ["MSG_SIZE_TOO_LARGE"]
+    admin = AdminClient(BROKER)
+
+    def change(name: str, value: str | None, operation: AlterConfigOpType = AlterConfigOpType.SET) -> dict[str, Future[None]]:
+        resource = ConfigResource("topic", "t", incremental_configs=[ConfigEntry(name, value, incremental_operation=operation)])
+        return {"t": admin.incremental_alter_configs([resource])[resource]}
+
+    assert "rows expire then" in refused(change("retention.ms", "-1")).str()
+    change("retention.ms", "1500")["t"].result(RUN_SECONDS_MAX)
+    assert described("t", "retention.ms", "retention.bytes", "min.insync.replicas") == ["1500", "1000", "1"]
+    assert "can only grow" in idle.run("stream", "set", "t", "partitions=2", code=2).stderr
+    idle.run("stream", "set", "t", "keep=all", "partitions=5")
+    assert described("t", "retention.ms", "retention.bytes") == [str(30 * 86_400_000), "-1"]
+    assert len(admin.list_topics("t").topics["t"].partitions) == 5
+    with pytest.deprecated_call():
+        [answer] = admin.alter_configs([ConfigResource("topic", "t", {"cleanup.policy": "compact,delete"})]).values()
+    answer.result(RUN_SECONDS_MAX)
+    assert stored() == {"expire": "30d 00h", "keep": "7d", "seal-after": "1m", "partitions": "5", "cleanup-policy": "compact,delete"}
+
+
+def test_a_full_response_does_not_wait(daemon: Daemon) -> None:
+    send("t", *numbered(range(3000), 1000))
+    consumer = KafkaConsumer(bootstrap_servers="127.0.0.1:9092", fetch_min_bytes=1 << 20, fetch_max_wait_ms=25_000, max_poll_records=10_000)
+    with contextlib.closing(consumer):
+        consumer.assign([Partition("t", 0)])
+        consumer.seek_to_beginning()
+        assert consumer.poll(15_000)
+
+
+def test_a_stored_topic_opens_with_its_partitions_and_its_group(idle: Daemon) -> None:
+    shutil.copytree(FIXTURES / "partitions-1", idle.place / "data")
+    idle.serve("--keep", "all")
+    admin = AdminClient(BROKER)
+    [reader] = admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members
+    assert (reader.client_id, len(reader.assignment.topic_partitions)) == ("reader", 3)
+    [listed] = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("g")]).values()
+    assert [(one.partition, one.offset, one.metadata) for one in listed.result(RUN_SECONDS_MAX).topic_partitions] == [(0, 2, None), (2, 1, "text")]
+    assert [send("orders", {"partition": own, "value": b"{}"}) for own in range(3)] == [[2], [1], [2]]
+    found = rows("SELECT n, _partition, _offset, _schema_id FROM orders WHERE n > 0 ORDER BY n")
+    assert [list(row.values()) for row in found] == [[1, 2, 0, 7], [2, 0, 1, 7], [3, 2, 1, 7], [4, 1, 0, 7]]
