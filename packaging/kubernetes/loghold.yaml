@@ -32,7 +32,7 @@ spec:
         - name: loghold
           image: loghold
           # The volume belongs to root, so the daemon makes a directory of its own in it.
-          args: [/data/loghold, --kafka, "0.0.0.0:9092", --keys, /secrets/keys, --http-token, /secrets/token]
+          args: [/data/loghold, --kafka, "0.0.0.0:9092", --kafka-advertised, "loghold:9092", --keys, /secrets/keys, --http-token, /secrets/token]
           env:
             - {name: LOGHOLD_STREAMS_STORE, value: "s3://lake/tables"}
             - {name: LOGHOLD_ACK, value: bucket}

@@ -208,6 +208,11 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations: {code: planner_frozen, summary: "So many workers are silent that the fleet decides nothing"}
+      - alert: LogholdFleetStoreGone
+        expr: max(loghold_condition{code="fleet_store_gone"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: fleet_store_gone, summary: "The store of a worker's chunks was removed or lost"}
       - alert: LogholdWorkersLost
         expr: max(loghold_condition{code="workers_lost"}) > 0
         for: 5m

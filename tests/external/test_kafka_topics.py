@@ -144,6 +144,31 @@ def test_an_erasure_waits_for_a_reader_and_says_what_leaves(daemon: Daemon) -> N
         assert "999 other records" in erased.stderr and "a Kafka client that is reading" in erased.stdout
         assert [one.offset() for one in take(consumer, 989)] == list(range(10, 999))
     until(lambda: daemon.ask("/v1/streams/t/erasures")["in_log"] == 0, "the record has left the log")
+    send("t", *numbered(range(1000), 1000))
+    with reading({0: 1000}, **{"queued.max.messages.kbytes": 20, "max.partition.fetch.bytes": 20_000}) as consumer:
+        take(consumer, 10)
+        daemon.run("stream", "erase", "t", "--yes", stdin=b"2000")
+        daemon.kill()
+    daemon.serve()
+    until(lambda: daemon.ask("/v1/streams/t/erasures")["log_waits_for"], "the erasure waits for the reader to come back")
+
+
+def test_a_group_keeps_the_partitions_in_which_it_has_no_offset_yet(daemon: Daemon) -> None:
+    make("t", 2)
+    send("t", {"partition": 1, "value": b"{}"})
+    send("t", {"partition": 0, "value": b"{}"})
+    with reading({}) as consumer:
+        consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+        assert "kafka.g" in daemon.run("stream", "erase", "t", "--yes", stdin=b"2").stdout
+        consumer.commit(offsets=[TopicPartition("t", 1, 1)], asynchronous=False)
+    until(lambda: daemon.ask("/v1/streams/t/erasures")["in_log"] == 0, "the record has left the log")
+
+
+def test_many_topics_with_short_names_are_listed(daemon: Daemon) -> None:
+    for name in "abcdefghijklmnopqrst":
+        daemon.post(name, b"{}")
+    make("u", 256)
+    assert len(AdminClient(BROKER).list_topics(timeout=RUN_SECONDS_MAX).topics) == 21
 
 
 def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
@@ -177,14 +202,16 @@ def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:
     assert "rows expire then" in refused(change("retention.ms", "-1")).str()
     change("retention.ms", "1500")["t"].result(RUN_SECONDS_MAX)
     assert described("t", "retention.ms", "retention.bytes", "min.insync.replicas") == ["1500", "1000", "1"]
+    admin.create_partitions([NewPartitions("t", 5)])["t"].result(RUN_SECONDS_MAX)
+    assert described("t", "retention.bytes") == ["1000"]
     assert "can only grow" in idle.run("stream", "set", "t", "partitions=2", code=2).stderr
-    idle.run("stream", "set", "t", "keep=all", "partitions=5")
+    idle.run("stream", "set", "t", "keep=all", "partitions=6")
     assert described("t", "retention.ms", "retention.bytes") == [str(30 * 86_400_000), "-1"]
-    assert len(admin.list_topics("t").topics["t"].partitions) == 5
+    assert len(admin.list_topics("t").topics["t"].partitions) == 6
     with pytest.deprecated_call():
         [answer] = admin.alter_configs([ConfigResource("topic", "t", {"cleanup.policy": "compact,delete"})]).values()
     answer.result(RUN_SECONDS_MAX)
-    assert stored() == {"expire": "30d 00h", "keep": "7d", "seal-after": "1m", "partitions": "5", "cleanup-policy": "compact,delete"}
+    assert stored() == {"expire": "30d 00h", "keep": "7d", "seal-after": "1m", "partitions": "6", "cleanup-policy": "compact,delete"}
 
 
 def test_a_full_response_does_not_wait(daemon: Daemon) -> None:

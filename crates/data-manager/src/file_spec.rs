@@ -15,7 +15,7 @@ use crate::text::{parse_digits, shown};
 /// The longest URL, in bytes. Presigned URLs with session tokens reach about 4 KiB.
 pub(crate) const URL_BYTES_MAX: usize = 16 << 10;
 
-const ADVICE: &str = "give an absolute URL such as https://data.example/blocks.parquet, or an absolute path";
+const ADVICE: &str = "give an absolute URL such as https://data.example/blocks.parquet";
 
 /// One file of a chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]

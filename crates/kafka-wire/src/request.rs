@@ -121,6 +121,9 @@ pub struct Resource {
 }
 
 impl Resource {
+    /// The kind of a broker.
+    pub const BROKER: i8 = 4;
+
     /// The kind of a topic.
     pub const TOPIC: i8 = 2;
 }

@@ -252,7 +252,12 @@ fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Lis
         });
         out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
     });
-    out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
+    // librdkafka takes four times the length of this response for its own structures, which is too little for one replica.
+    let partitions = |(_, listed): &(String, Outcome<Listed>)| {
+        listed.as_ref().map_or(0, |listed| listed.partitions.unsigned_abs() as usize)
+    };
+    out.since(8, |out| out.i32(NO_OPERATIONS))
+        .padded(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
 }
 
 fn configs<'w>(

@@ -44,6 +44,16 @@ impl Writer {
         if self.is_flexible { self.put(&[0]) } else { self }
     }
 
+    /// Ends a structure with a tagged field of so many zeros, which no client knows.
+    pub(crate) fn padded(&mut self, len: usize) -> &mut Writer {
+        const UNKNOWN_TAG: usize = 10_000;
+        if self.is_flexible {
+            self.varint(1).varint(UNKNOWN_TAG).varint(len).put(&vec![0; len])
+        } else {
+            self
+        }
+    }
+
     fn varint(&mut self, mut number: usize) -> &mut Writer {
         while number >= 0x80 {
             self.put(&[number.to_le_bytes()[0] | 0x80]);

@@ -5,10 +5,10 @@
 //! 1. A request gets the version that the store had at most [`FRESH`] before it.
 //! 2. It gets an earlier version only if it can mean nothing else: it names that version, or it is a range of an
 //!    object that is gone, or the range fits only the earlier Parquet footer. That ends after [`EARLIER_MAX`].
-//! 3. While a version is being read whose ranges also fit the new one, the new one waits. First the old one is
-//!    still shown, if it is Parquet. Then requests that begin a query wait, so that running queries can end. After
-//!    [`LATE_MAX`] at the latest, ranges that fit both are refused. The new version is shown once the old one was
-//!    not read for a [`PAUSE`].
+//! 3. While a version is being read whose ranges also fit the new one, requests that begin a query wait, so that
+//!    running queries can end. They have [`ENDING`] for that. Those of Parquet have up to [`LATE_MAX`] while nobody
+//!    waits. Then ranges that fit both are refused. The new version is shown once the old one was not read for a
+//!    [`PAUSE`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -93,6 +93,8 @@ pub(crate) struct History {
     shown: Option<Kept>,
     /// The version of the store while it waits to be shown, and since when.
     next: Option<Box<(Kept, Duration)>>,
+    /// Since when a query waits to begin with that version.
+    awaited: Option<Duration>,
     /// The newest first.
     earlier: Vec<Kept>,
     /// When the store was asked for its last answer. `None` if the object was written since.
@@ -199,6 +201,7 @@ impl History {
         }
         let is_it = |kept: &Kept| is_same(&kept.version.meta, &found.meta);
         let since = self.next.as_ref().map_or(now, |next| next.1);
+        self.awaited = self.awaited.filter(|_| self.next.is_some());
         self.earlier.splice(..0, self.next.take().map(|next| next.0));
         let known = match self.earlier.iter().position(is_it) {
             Some(place) => Some(self.earlier.remove(place)),
@@ -263,7 +266,7 @@ impl History {
 
     /// Notes that a request has got a version, and that other requests of its query may follow.
     pub(crate) fn note_read(&mut self, version: &Version, now: Duration) {
-        if self.next.is_some() && now >= self.ends(now).1 {
+        if self.next.is_some() && now >= self.end(now) {
             return;
         }
         let mut older = self.shown.iter_mut().chain(&mut self.earlier);
@@ -294,9 +297,7 @@ impl History {
                 self.all().map(|kept| &kept.version).find(|one| one.is_named(tags)).or(self.newest())
             }
             Want::Whole => self.newest(),
-            Want::Beginning if self.next.is_some() && now >= self.ends(now).0 => {
-                return self.after_pause(now);
-            }
+            Want::Beginning if self.next.is_some() => return self.after_pause(now),
             Want::Beginning => self.shown.as_ref().map(|kept| &kept.version),
             Want::Part(range) => return self.choose_part(range, now),
         };
@@ -319,7 +320,7 @@ impl History {
             // This reader knows the new version already, so its next ranges have to find it.
             self.show_next();
             self.choose(&Want::Whole, now)
-        } else if is_clear || now < self.ends(now).1 {
+        } else if is_clear || now < self.end(now) {
             Choice::Version(Arc::clone(&best.version))
         } else if range.start == 0 {
             self.after_pause(now)
@@ -332,6 +333,7 @@ impl History {
     fn after_pause(&mut self, now: Duration) -> Choice {
         let left = self.rivals(now).map(|(kept, _)| (kept.read + PAUSE).saturating_sub(now)).max();
         if let Some(left) = left.filter(|left| !left.is_zero()) {
+            self.awaited.get_or_insert(now);
             return Choice::Wait(left);
         }
         self.show_next();
@@ -352,13 +354,12 @@ impl History {
         })
     }
 
-    /// Returns until when queries may begin with the old version, and until when they may continue.
-    fn ends(&self, now: Duration) -> (Duration, Duration) {
+    /// Returns until when queries may continue with the old version.
+    fn end(&self, now: Duration) -> Duration {
         let latest = self.shown.as_ref().map(|kept| kept.confirmed).unwrap_or_default() + LATE_MAX;
-        if self.rivals(now).any(|(_, is_parquet)| is_parquet) {
-            return (latest.saturating_sub(ENDING), latest);
-        }
-        (Duration::ZERO, latest.min(self.next.as_ref().map(|next| next.1).unwrap_or_default() + ENDING))
+        let is_parquet = self.rivals(now).any(|(_, is_parquet)| is_parquet);
+        let since = if is_parquet { self.awaited } else { self.next.as_ref().map(|next| next.1) };
+        since.map_or(latest, |since| latest.min(since + ENDING))
     }
 
     fn show_next(&mut self) {
@@ -376,6 +377,7 @@ impl History {
 
     /// Makes all versions earlier ones.
     fn retire(&mut self) {
+        self.awaited = None;
         self.earlier.splice(..0, self.next.take().map(|next| next.0).into_iter().chain(self.shown.take()));
         self.earlier.truncate(EARLIER_COUNT_MAX);
     }

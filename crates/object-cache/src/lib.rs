@@ -35,7 +35,7 @@
 //! **Versions.** A request gets the version that the store has, or had at most [`FRESH`] ago. For up to ten
 //! minutes it gets an earlier one, but only if it can mean nothing else: it names that version in `if_match`, or
 //! it is a range of an object that is gone, or the range fits only the earlier Parquet footer. If the ranges of
-//! a version that is being read also fit the new one, the new one is shown up to ten seconds later. Bytes of an
+//! a version that is being read also fit the new one, new queries wait for up to three seconds. Bytes of an
 //! earlier version that are not cached are lost, and their reader gets `Error::Precondition`. A program that
 //! writes through the same [`CachedStore`] reads what it wrote.
 //!

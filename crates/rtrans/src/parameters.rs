@@ -109,7 +109,12 @@ impl Parameters {
         };
         let size_per_index = u64::from(self.size_per_index);
         if is_2 {
-            expect(size_per_index == 4, "size_per_index", size_per_index, "it has to be 4 in format 2")?;
+            expect(
+                size_per_index == 4,
+                "size_per_index",
+                size_per_index,
+                "it has to be 4 in format 2, and other sizes need format 1 (--format-version 1)",
+            )?;
         } else {
             let is_good = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
             expect(is_good, "size_per_index", size_per_index, "it has to be 36 to 4096 in format 1")?;

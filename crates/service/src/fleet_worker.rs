@@ -68,6 +68,8 @@ pub struct FleetWorker {
     strangers: HashSet<ChunkId>,
     /// When it last looked for a new plan.
     looked: Option<Duration>,
+    /// When it last asked the stores which chunks are dead.
+    buried: Option<Duration>,
     /// Whether its share has changed since the last sign.
     has_new_share: bool,
     /// When the chunks that are no longer part of its share will be removed.
@@ -117,6 +119,7 @@ impl FleetWorker {
             stores: BTreeMap::new(),
             strangers: HashSet::new(),
             looked: None,
+            buried: None,
             has_new_share: false,
             leaving: HashMap::new(),
             clock: Clock::system(),
@@ -162,10 +165,29 @@ impl FleetWorker {
             self.look()?;
             self.looked = Some(now);
         }
-        let (shared, failing) = self.fetch()?;
+        let buried = self.bury();
+        // A replaced chunk goes before its successor comes, so that no reader gets a block twice.
         self.let_go();
+        let (shared, failing) = self.fetch()?;
         self.sign(conditions, failing)?;
-        Ok(shared)
+        buried.map(|()| shared)
+    }
+
+    /// Returns a store that has lost the manifests which this worker has read from it, as that of a removed stream has.
+    pub fn lost_store(&self) -> Option<&str> {
+        self.stores.values().find(|store| store.is_gone).map(KnownChunks::url)
+    }
+
+    /// Removes the chunks that their store calls dead, once for each sign. An erasure must not depend on a planner.
+    fn bury(&mut self) -> Result<(), Error> {
+        let now = self.clock.monotonic();
+        if self.buried.is_none_or(|at| now.saturating_sub(at) >= self.membership.sign_every) {
+            self.buried = Some(now);
+            for store in self.stores.values_mut() {
+                self.leaving.extend(store.take_dead()?.into_iter().map(|id| (id, now)));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether it is time to look for a new plan. A worker without a plan looks each time.
@@ -306,7 +328,10 @@ impl FleetWorker {
     fn sort_out(&mut self) {
         let wanted: HashSet<ChunkId> =
             self.wanted().filter_map(|(_, store, number)| Some(store.get(number)?.0)).collect();
-        let go_at = self.clock.monotonic().saturating_add(self.membership.drain);
+        let now = self.clock.monotonic();
+        let replaced: HashSet<ChunkId> =
+            self.stores.values().flat_map(|store| store.replaced_by_some(&wanted)).collect();
+        let go_at = now.saturating_add(self.membership.drain);
         let mut leaving = HashMap::new();
         for store in self.stores.values_mut() {
             store.retain(|id| {
@@ -323,12 +348,7 @@ impl FleetWorker {
         let is_dead = |id: &&ChunkId| {
             self.hold.status(**id).is_some_and(|status| forgetful.contains(&status.dataset_id))
         };
-        leaving.extend(
-            self.strangers
-                .iter()
-                .filter(is_dead)
-                .map(|id| (*id, self.leaving.get(id).copied().unwrap_or(go_at))),
-        );
+        leaving.extend(self.strangers.iter().filter(is_dead).chain(&replaced).map(|id| (*id, now)));
         self.leaving = leaving;
     }
 

@@ -16,15 +16,17 @@ const PARTS: usize = 32;
 #[derive(Debug)]
 pub(crate) struct KnownChunks {
     store: Store,
-    /// Only for a store with epochs, in which a manifest cannot be read by its number alone.
+    /// Only for a store with epochs, in which a manifest cannot be read by its number alone, or whose table shapes itself.
     chain: Option<ManifestChain>,
     chunks: BTreeMap<u64, (ChunkId, Manifest)>,
+    /// Whether the store has lost the manifests that were read from it.
+    pub(crate) is_gone: bool,
 }
 
 impl KnownChunks {
     /// Returns the list before any chunk is known.
     pub(crate) fn of(store: Store) -> KnownChunks {
-        KnownChunks { store, chain: None, chunks: BTreeMap::new() }
+        KnownChunks { store, chain: None, chunks: BTreeMap::new(), is_gone: false }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -49,8 +51,12 @@ impl KnownChunks {
             return Ok(());
         }
         if let Some(chain) = self.chain()? {
-            let found: Vec<Manifest> =
-                new.iter().filter_map(|number| chain.numbered(*number)).cloned().collect();
+            let found: Vec<Manifest> = new
+                .iter()
+                .filter_map(|number| chain.numbered(*number))
+                .filter(|one| chain.is_live(one))
+                .cloned()
+                .collect();
             self.take(found);
             return Ok(());
         }
@@ -86,6 +92,25 @@ impl KnownChunks {
         Ok(())
     }
 
+    /// Forgets the chunks that the store has replaced or dropped, and returns them. Other stores than those of streams, and those
+    /// with epochs, are not asked, because no row leaves them.
+    pub(crate) fn take_dead(&mut self) -> Result<Vec<ChunkId>, Error> {
+        if self.chain.is_none() && self.chunks.values().any(|(_, manifest)| manifest.version > 1) {
+            self.chain = Some(ManifestChain::of(&self.store));
+        }
+        let Some(chain) = &mut self.chain else { return Ok(Vec::new()) };
+        self.is_gone = !chain.is_intact()?;
+        // These may be the last copies of a store that was lost, so they stay.
+        if self.is_gone {
+            return Ok(Vec::new());
+        }
+        chain.refresh()?;
+        let is_dead = |number: &u64, (_, manifest): &mut (ChunkId, Manifest)| {
+            *number < chain.next_sequence() && !chain.is_live(manifest)
+        };
+        Ok(self.chunks.extract_if(.., is_dead).map(|(_, (id, _))| id).collect())
+    }
+
     /// Returns the dataset of a store with epochs. Such a store forgets its dead chunks, so a chunk of the dataset that
     /// [`KnownChunks::find`] did not find is dead.
     pub(crate) fn forgetful_dataset(&self) -> Option<DatasetId> {
@@ -99,6 +124,17 @@ impl KnownChunks {
         }
         self.chain.iter_mut().try_for_each(ManifestChain::refresh)?;
         Ok(self.chain.as_ref())
+    }
+
+    /// Returns the other chunks that share a block with one of these. Two live chunks never do.
+    pub(crate) fn replaced_by_some(&self, wanted: &HashSet<ChunkId>) -> Vec<ChunkId> {
+        let (live, others): (Vec<_>, Vec<_>) = self.chunks.values().partition(|(id, _)| wanted.contains(id));
+        let ends: BTreeMap<u64, u64> =
+            live.iter().map(|(_, chunk)| (chunk.first_block, chunk.last_block)).collect();
+        let is_replaced = |chunk: &Manifest| {
+            ends.range(..=chunk.last_block).next_back().is_some_and(|(_, last)| *last >= chunk.first_block)
+        };
+        others.into_iter().filter(|(_, chunk)| is_replaced(chunk)).map(|(id, _)| *id).collect()
     }
 
     /// Forgets the chunks for which `is_needed` is false.

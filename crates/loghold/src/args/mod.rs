@@ -212,7 +212,7 @@ pub(crate) enum Command {
         watched: stream::WatchedArguments,
     },
     /// Run the daemon, which takes records and serves their tables to SQL engines
-    #[command(after_help = serve::SERVE_HELP)]
+    #[command(after_help = serve::SERVE_SHORT_HELP, after_long_help = serve::SERVE_HELP)]
     Serve(serve::ServeArguments),
     /// Show the settings of `serve`
     #[command(subcommand, arg_required_else_help = true)]

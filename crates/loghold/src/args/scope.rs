@@ -42,15 +42,34 @@ const HIDDEN: [(&str, &str); 2] = [("log append", PARAMETERS), ("log import", PA
 const PARAMETERS: &str = "Parameters, which never change";
 
 /// The commands of the help, by what people want to do.
-const JOBS: [(&str, &[&str]); 5] = [
+const JOBS: [(&str, &[&str]); 3] = [
     ("Most people need these six", &["serve", "append", "query", "tail", "streams", "status"]),
     ("Look after the daemon and its streams", &["stream", "sql", "backup", "top", "config", "store"]),
-    ("Use a single log, and choose its tables yourself", &["log", "seal", "read", "find"]),
-    (
-        "Keep chunks of tables on local disks",
-        &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet"],
-    ),
     ("Learn more, or report a bug", &["demo", "man", "completions", "debug"]),
+];
+
+/// The commands that streams do not need. The help only names them.
+const TOOLS: [(&str, &[&str]); 2] = [
+    ("single logs", &["log", "seal", "read", "find"]),
+    ("local chunks", &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet"]),
+];
+
+/// The options of `serve` that streams do not need. Only its long help has them.
+const OF_TOOLS: [&str; 14] = [
+    "bucket",
+    "plan",
+    "log",
+    "fleet",
+    "cache_size",
+    "source",
+    "stale_max",
+    "data_dir",
+    "allow_private",
+    "allow_files",
+    "limit_rate",
+    "connections",
+    "mirror",
+    "verbose",
 ];
 
 /// The whole command line, for parsing, help, completions and man pages.
@@ -63,7 +82,7 @@ pub(crate) fn command() -> Command {
 
 /// The program's help lists its commands by jobs, and leaves their options to them.
 fn by_jobs(root: Command) -> Command {
-    let heading = root.get_styles().get_header();
+    let heading = *root.get_styles().get_header();
     let line = |name: &&str| {
         let about = root.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
         format!("  {name:<12} {}\n", about.unwrap_or_default())
@@ -73,8 +92,12 @@ fn by_jobs(root: Command) -> Command {
         format!("{heading}{job}:{heading:#}\n{lines}\n")
     });
     let usage = "{about}\n\n{usage-heading} loghold <COMMAND> [OPTIONS]\n\n";
-    let more = "`loghold COMMAND --help` shows the options of a command.{after-help}\n";
-    root.help_template(format!("{usage}{}{more}", jobs.concat()))
+    let tools = TOOLS.map(|(subject, names)| format!("  {subject:<12} {}\n", names.join(", "))).concat();
+    let more = "`loghold COMMAND --help` describes a command and its options.{after-help}\n";
+    root.help_template(format!(
+        "{usage}{}{heading}Tools that streams do not need:{heading:#}\n{tools}\n{more}",
+        jobs.concat()
+    ))
 }
 
 /// A command at `path`, with the options that it takes from above as its own: shown or hidden.
@@ -86,6 +109,7 @@ fn scoped(command: Command, path: &str, global: &[Arg]) -> Command {
     let hidden = HIDDEN.iter().find(|(command, _)| *command == path).map(|(_, heading)| *heading);
     let command = command.mut_args(|arg| match (arg.get_help_heading(), hidden) {
         (Some(heading), Some(hidden)) if heading == hidden => arg.hide(true),
+        _ if path == "serve" && OF_TOOLS.contains(&arg.get_id().as_str()) => arg.hide_short_help(true),
         _ => arg,
     });
     names.iter().fold(command, |command, name| {
@@ -175,7 +199,8 @@ mod tests {
     fn each_command_has_its_job() {
         let root = command();
         let mut all: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
-        let mut listed: Vec<&str> = JOBS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut listed: Vec<&str> =
+            JOBS.iter().chain(&TOOLS).flat_map(|(_, names)| names.iter().copied()).collect();
         all.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, all);

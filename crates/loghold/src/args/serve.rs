@@ -14,6 +14,15 @@ use crate::args::dir::dir;
 use crate::args::sealing::{directory_url, parse_store};
 use streams::{Ack, Expire, JournalSettings, Keep, Rules, parse_namespace};
 
+pub(crate) const SERVE_SHORT_HELP: &str = "\
+The first record that is sent to a name makes a stream and its table:
+
+  loghold serve ./data &
+  curl -d '{\"id\":7,\"total\":19.99}' localhost:9700/v1/streams/orders/records
+  loghold query 'SELECT count(*), sum(total) FROM orders'
+
+`loghold serve --help` also has the options for single logs, local chunks and copies of buckets.";
+
 pub(crate) const SERVE_HELP: &str = "\
 With DIR, the first record that is sent to a name makes a stream and its table:
 

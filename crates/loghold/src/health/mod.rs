@@ -52,6 +52,7 @@ impl Health {
     pub(crate) fn troubles(&self, hold: &Hold) -> Vec<Trouble> {
         let mut troubles = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
         troubles.extend(self.fleet.outlook().iter().flat_map(outlook::troubles));
+        troubles.extend(self.fleet.trouble_of_store());
         let Some(parts) = self.parts() else { return troubles };
         troubles.extend(parts.troubles());
         let now = Clock::system().monotonic_coarse_ms();

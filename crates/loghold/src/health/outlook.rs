@@ -12,8 +12,8 @@ use crate::health::trouble::Trouble;
 /// The problems of a fleet. All of its workers report them, but they are not problems of one worker.
 pub(crate) const CODES: [&str; 4] = ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
 
-/// The state of the fleet, and its newest plan.
-type Known = (Option<Outlook>, Option<Arc<Plan>>);
+/// The state of the fleet, its newest plan, and a store of its own that is gone.
+type Known = (Option<Outlook>, Option<Arc<Plan>>, Option<String>);
 
 /// What the worker of this process knows, while it runs. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,15 @@ impl KnownFleet {
         locked(&self.0).0.clone()
     }
 
+    pub(crate) fn trouble_of_store(&self) -> Option<Trouble> {
+        let what = format!(
+            "the store {} has lost the manifests of this worker's chunks",
+            locked(&self.0).2.as_ref()?
+        );
+        let advice = "If its stream was removed, stop this worker and remove its data directory. Otherwise put the store back.";
+        Some(Trouble::new("fleet_store_gone", what, advice))
+    }
+
     /// Returns the newest plan that the worker has read.
     pub(crate) fn newest_plan(&self) -> Option<Arc<Plan>> {
         locked(&self.0).1.clone()
@@ -39,7 +48,7 @@ impl KnownFleet {
 
 impl Drop for Withdrawal {
     fn drop(&mut self) {
-        self.0.publish((None, None));
+        self.0.publish(Known::default());
     }
 }
 

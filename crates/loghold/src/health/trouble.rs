@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 37] = [
+pub(crate) const CODES: [(&str, &str); 38] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -50,6 +50,7 @@ pub(crate) const CODES: [(&str, &str); 37] = [
     ("certificate_ended", PAGE),
     ("planner_stopped", PAGE),
     ("planner_frozen", PAGE),
+    ("fleet_store_gone", PAGE),
     ("workers_lost", TICKET),
     ("copies_missing", PAGE),
 ];

@@ -64,7 +64,11 @@ async fn take_turns(
         let turn;
         (turn, worker) =
             in_thread("the worker", move || (worker.turn(conditions(&on, &asked)), worker)).await?;
-        health.fleet.publish((worker.outlook().cloned(), worker.newest_plan().cloned()));
+        health.fleet.publish((
+            worker.outlook().cloned(),
+            worker.newest_plan().cloned(),
+            worker.lost_store().map(str::to_owned),
+        ));
         match turn {
             Ok(progress) => {
                 last_problem.say(notes, None);

@@ -60,7 +60,7 @@ impl Selection {
         hold.note_dataset(dataset.text());
         let mut selection = Selection { files: Vec::new(), chunks: Vec::new(), gaps: Vec::new() };
         let mut other_names = Vec::new();
-        for chunk in view.chunks {
+        for chunk in without_repeats(view.chunks, dataset)? {
             let files_before = selection.files.len();
             for name in chunk.file_names() {
                 if is_of_table(name, tables) {
@@ -104,6 +104,26 @@ impl Selection {
         }
         Ok(lease)
     }
+}
+
+/// Leaves out each chunk that lies within another one, so that no block is read twice. Of two with the same blocks, the later
+/// one stays. Fails if two share only some.
+fn without_repeats(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> Outcome<Vec<ChunkRef>> {
+    chunks.reverse();
+    chunks.sort_by_key(|chunk| (chunk.block_range().start, std::cmp::Reverse(chunk.block_range().end)));
+    chunks.dedup_by(|inner, outer| inner.block_range().end <= outer.block_range().end);
+    let Some([one, other]) =
+        chunks.array_windows().find(|[one, other]| other.block_range().start < one.block_range().end)
+    else {
+        return Ok(chunks);
+    };
+    let (shared, [one, other]) =
+        (other.block_range().start..one.block_range().end, [one, other].map(|chunk| hex_id(&chunk.id())));
+    let what = format!(
+        "two chunks of {dataset} have the blocks {}: {one} and {other}",
+        show_block_ranges(&[shared])
+    );
+    Err(Failure::new(Exit::Error, what).hint("remove one of them with `loghold chunk rm`"))
 }
 
 /// Waits until the chunks that only this lease kept are removed, so that the next command does not see them.

@@ -146,28 +146,29 @@ fn a_removed_object_has_only_ranges_left() {
 }
 
 #[test]
-fn parquet_with_the_same_offsets_is_shown_later_and_a_long_query_is_refused() {
+fn a_new_query_waits_for_parquet_with_the_same_offsets_and_a_long_one_is_refused() {
     let mut history = History::default();
     history.tell("1", &[100, 200, 300], 0.0);
     history.expect(&[(0.0, Part(4..100), "1")]);
     history.tell("2", &[100, 200, 300, 400], 3.0);
     history.expect(&[
-        (3.0, Beginning, "1"),
         (3.0, Whole, "2"),
         (3.0, Named("2"), "2"),
-        (7.9, Beginning, "1"),
-        (8.0, Beginning, "wait 0.9"),
-        (9.9, Part(100..200), "1"),
-        (10.0, Part(100..200), "412"),
-        (10.4, Part(0..100), "wait 0.5"),
-        (10.9, Beginning, "2"),
-        (10.9, Part(100..200), "2"),
+        (5.9, Part(4..100), "1"),
+        (6.0, Beginning, "wait 0.9"),
+        (7.9, Part(100..200), "1"),
+        (8.0, Part(100..200), "412"),
+        (8.4, Part(0..100), "wait 0.5"),
+        (8.9, Beginning, "2"),
+        (8.9, Part(100..200), "2"),
     ]);
+    history.tell("3", &[100, 200, 300, 400], 9.0);
+    history.expect(&[(12.9, Part(100..200), "2"), (13.0, Part(100..200), "412")]);
 }
 
 #[test]
 fn parquet_with_the_same_offsets_is_shown_at_once_if_nobody_reads_it_or_a_reader_knows_it() {
-    for (seconds, want) in [(10.0, Beginning), (3.0, Part(350..400))] {
+    for (seconds, want) in [(1.0, Beginning), (3.0, Part(350..400))] {
         let mut history = History::default();
         history.tell("1", &[100, 200, 300], 0.0);
         history.expect(&[(0.0, Part(4..100), "1")]);
@@ -183,7 +184,7 @@ fn a_version_also_waits_for_readers_of_the_one_before_the_last() {
     history.tell("2", &[150, 250, 350], 1.0);
     history.expect(&[(1.0, Part(4..100), "1")]);
     history.tell("3", &[100, 200, 300], 2.0);
-    history.expect(&[(2.0, Part(100..200), "1"), (2.0, Beginning, "2")]);
+    history.expect(&[(2.0, Part(100..200), "1"), (2.0, Beginning, "wait 1.0"), (3.0, Beginning, "3")]);
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn a_restart_keeps_the_rules_and_their_times() {
     history.expect(&[
         (0.0, Part(4..150), "1"),
         (1.0, Part(4..150), "2"),
-        (4.9, Beginning, "2"),
-        (5.9, Beginning, "3"),
+        (1.5, Beginning, "wait 0.5"),
+        (2.0, Beginning, "3"),
     ]);
 }

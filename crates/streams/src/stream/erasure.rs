@@ -185,10 +185,15 @@ impl Stream {
         }
         let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
-        blockers.extend(
-            (end > log.first_id() && self.is_read_before(end))
-                .then(|| "a Kafka client that is reading".to_owned()),
-        );
+        let is_read = end > log.first_id()
+            && self.is_read_before(end, named.erasures.all()?.iter().any(|request| request.is_read));
+        named.erasures.change(|all| {
+            for request in all {
+                request.is_read = is_read && request.is_in_log();
+            }
+            Ok(())
+        })?;
+        blockers.extend(is_read.then(|| "a Kafka client that is reading".to_owned()));
         locked(&named.erasures.hindrances).in_log = (!blockers.is_empty()).then(|| blockers.join(", "));
         if !blockers.is_empty() {
             return Ok(());

@@ -218,6 +218,10 @@ impl Stream {
                     .iter_mut()
                     .try_for_each(|one| renumber(one, joint, [old.reader(), new.log().reader()]))?;
                 warn_of_skipped(&named.name, &old, new.first)?;
+                if self.is_compacted() && (new.first > old.first_id() || !joint.shift.is_none()) {
+                    let what = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
+                    tracing::warn!(stream = named.name, "{what}");
+                }
                 new.finish(&old)?;
                 old.close()?;
                 dir.begin_joining(&named.table, &erasures)

@@ -155,6 +155,11 @@ impl Stream {
         let Some(position) = offsets.iter().map(needed).min() else {
             return known.map_or(Ok(()), |_| self.remove_consumer(consumer));
         };
+        // The group may not have got to its other partitions yet.
+        let unread = (0..topic.partitions).filter(|partition| !offsets.contains_key(partition));
+        let position = unread
+            .map(|own| topic.before(own, topic.offsets(own).start).id().get() - 1)
+            .fold(position, u64::min);
         let before = known.as_ref().map(|(position, _)| *position);
         if known.is_some_and(|known| (known.0, &known.1) == (position, &offsets)) {
             return Ok(());

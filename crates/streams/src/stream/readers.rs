@@ -21,6 +21,8 @@ pub(super) struct Readers {
     counted: usize,
     /// A first epoch of the log, and the record after the last one that anybody has got in it.
     got: Option<(i32, TransId)>,
+    /// Until when those may come back that were reading before the start.
+    awaited_until: Option<Duration>,
 }
 
 impl Readers {
@@ -53,10 +55,12 @@ impl Stream {
         locked(&self.0.readers).got >= Some((self.log().first_epoch(), next))
     }
 
-    /// Returns whether a connection still needs a record before this one.
-    pub(super) fn is_read_before(&self, id: TransId) -> bool {
-        let mut readers = locked(&self.0.readers);
-        readers.forget_gone(self.log().clock.monotonic());
-        readers.reading.values().any(|(_, from, _)| *from < id)
+    /// Returns whether a connection still needs a record before this one. `was_read` says so for the time before the start, and
+    /// counts in the first call.
+    pub(super) fn is_read_before(&self, id: TransId, was_read: bool) -> bool {
+        let (now, mut readers) = (self.log().clock.monotonic(), locked(&self.0.readers));
+        readers.forget_gone(now);
+        let until = *readers.awaited_until.get_or_insert(if was_read { now + READING_FOR } else { now });
+        now < until || readers.reading.values().any(|(_, from, _)| *from < id)
     }
 }

@@ -33,6 +33,9 @@ pub(super) struct Request {
     pub(super) epoch: Option<u64>,
     /// No later record of the log is among them. `None` when they have left the log.
     pub(super) last_in_log: Option<u64>,
+    /// Whether a connection is reading those records, which has to find them after a restart too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_read: bool,
     /// Since when no snapshot has the rows, by the clock that never jumps.
     #[serde(skip)]
     pub(super) unseen_since: Duration,

@@ -82,6 +82,12 @@ fn expiry_ms(in_force: &InForce, cleanup: Cleanup) -> Option<u64> {
 pub(super) fn of_topic(in_force: &InForce) -> Vec<Config> {
     let ((age, size), has_keep) = (Keep::bounds(&in_force.keep), is_own(in_force, "keep"));
     let age = age.map(milliseconds).into_iter().chain(expiry_ms(in_force, in_force.cleanup)).min();
+    let expiring = in_force
+        .upkeep
+        .expire
+        .iter()
+        .filter_map(|bound| if let Expiry::Bytes(bytes) = bound { Some(*bytes) } else { None });
+    let size = size.into_iter().chain(expiring.filter(|_| in_force.cleanup == Cleanup::Delete)).min();
     let or_none = |bound: Option<u64>| bound.map_or_else(|| "-1".to_owned(), |bound| bound.to_string());
     let all = [
         (POLICY, in_force.cleanup.name().to_owned(), is_own(in_force, "cleanup-policy")),
@@ -198,9 +204,6 @@ impl<'w> Wishes<'w> {
     }
 
     fn keep(&self) -> Outcome<Option<String>> {
-        if (self.age_ms, self.size) == (None, None) {
-            return Ok(None);
-        }
         let is_deleting = self
             .policy
             .as_deref()
@@ -223,12 +226,20 @@ impl<'w> Wishes<'w> {
             .and_then(|shown| shown.stored.as_deref());
         let stored =
             stored.map(|text| Keep::bounds(&text.split(',').flat_map(Keep::parse).collect::<Vec<_>>()));
+        // The size is for each partition, so it grows with their number.
+        let stored_size = stored.and_then(|(_, size)| size);
+        let grown = stored_size
+            .filter(|_| self.partitions != self.now.partitions)
+            .map(|size| (size / u64::from(self.now.partitions)).saturating_mul(self.partitions.into()));
+        if (self.age_ms, self.size, grown) == (None, None, None) {
+            return Ok(None);
+        }
         let age = self
             .age_ms
             .or(stored.map(|(age, _)| age.map_or(Bound::None, |age| Bound::At(milliseconds(age)))));
         let size = match self.size {
             Some(Bound::At(bytes)) => Bound::At(bytes * u64::from(self.partitions)),
-            said => said.or(stored.and_then(|(_, size)| size).map(Bound::At)).unwrap_or(Bound::Default),
+            said => said.or(grown.or(stored_size).map(Bound::At)).unwrap_or(Bound::Default),
         };
         let age = match (age.unwrap_or(Bound::Default), size) {
             (Bound::Default, Bound::Default) => return Ok(Some("default".to_owned())),

@@ -256,8 +256,10 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
 /// Returns the settings of topics and of the broker.
 pub(super) fn configs(caller: &Caller, resources: Vec<Resource>) -> Vec<(i8, String, Outcome<Vec<Config>>)> {
     let all_of = |resource: &Resource| {
-        if resource.kind != Resource::TOPIC {
-            return Ok(of_broker(default_partitions(caller)));
+        match resource.kind {
+            Resource::TOPIC => {}
+            Resource::BROKER => return Ok(of_broker(default_partitions(caller))),
+            _ => return Err(Code::InvalidRequest.because("only topics and the broker have settings")),
         }
         expect_visible(caller, &resource.name)?;
         Ok(of_topic(&*in_force(caller, &resource.name)?))
