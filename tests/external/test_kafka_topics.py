@@ -107,6 +107,7 @@ def test_members_share_partitions_and_notice_no_restart(idle: Daemon) -> None:
         assert sorted(one.member_id for one in admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members) == sorted(ids)
     idle.kill()
     idle.serve()
+    admin = AdminClient(BROKER)
     assert admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members == []
     [listed] = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("g")]).values()
     assert [(one.partition, one.offset) for one in listed.result(RUN_SECONDS_MAX).topic_partitions] == [(own, 1)]
@@ -127,8 +128,8 @@ def test_a_reader_goes_back_with_its_log(idle: Daemon, partitions: int) -> None:
         idle.kill()
         shutil.rmtree(idle.place / "data")
         (idle.place / "copy").rename(idle.place / "data")
-        # Epochs count half seconds.
-        time.sleep(0.6)
+        # An epoch is a time, which may be a few seconds ahead.
+        time.sleep(3.5)
         idle.serve("--kafka", "127.0.0.1:9093")
         send("t", *[record | own for record in numbered(range(10, 20))], **{"bootstrap.servers": "127.0.0.1:9093"})
         idle.kill()

@@ -220,6 +220,6 @@ def test_another_stream_gets_the_columns_unless_it_has_records_and_keeps_its_pin
     daemon.run("stream", "pin", "new", "flags", "text")
     daemon.post("old", b'{"duration_ns":"long ago"}')
     for name in ("new", "old"):
-        post(daemon, f"/v1/streams/{name}/v1/traces", spans(1, flags=1, end_time_unix_nano=5).SerializeToString())
+        post(daemon, f"/v1/streams/{name}/v1/traces", spans(1, flags=1, start_time_unix_nano=1, end_time_unix_nano=6).SerializeToString())
     assert rows("SELECT flags, links, duration_ns FROM new") == [{"flags": "1", "links": None, "duration_ns": 5}]
     assert rows("SELECT duration_ns FROM old ORDER BY _record") == [{"duration_ns": "long ago"}, {"duration_ns": "5"}]

@@ -65,9 +65,9 @@ def test_append_reads_every_form_from_files_and_from_stdin(daemon: Daemon) -> No
 def test_append_says_how_it_reads_input_without_a_format(daemon: Daemon) -> None:
     assert "each line is a record of text" in daemon.run("append", "s", stdin=b"12:00 up, at last\n").stderr
     assert "read as CSV" in daemon.run("append", "s", stdin=b"zip,n\n10115,1\n01067,2\n").stderr
-    said = daemon.run("append", "s", "--format", "lines", stdin=b"a,b\n{\n").stderr
-    assert said == "note: the table has 3 values in _rest or _raw: `loghold stream show` says why\n"
-    assert daemon.records("s") == [b"12:00 up, at last", b'{"zip":"10115","n":1}', b'{"zip":"01067","n":2}', b"a,b", b"{"]
+    said = daemon.run("append", "s", "--format", "lines", stdin=b'a,b\n{"\n').stderr
+    assert said == "note: the table has 1 value in _rest or _raw: `loghold stream show` says why\n"
+    assert daemon.records("s") == [b"12:00 up, at last", b'{"zip":"10115","n":1}', b'{"zip":"01067","n":2}', b"a,b", b'{"']
 
 
 def test_a_fault_in_any_file_appends_nothing(daemon: Daemon) -> None:

@@ -113,7 +113,7 @@ def test_the_newest_rows_are_those_of_the_table_wherever_they_are(idle: Daemon) 
         idle.post("a", b"no JSON\n", Content_Type="text/x-log")
         second = {"_record": "65539", "n": "0.5", "at": record["at"], "user.tags": '[{"k":"v"}]', "text": "é" * 200 + "…"}
         older = [{"_record": str(n + 1), "n": f"{n}.0"} for n in range(65_537, 65_533, -1)]
-        assert newest(idle, "a", 6) == [{"_record": "65540", "_raw": "no JSON"}, second, *older]
+        assert newest(idle, "a", 6) == [{"_record": "65540", "_text": "no JSON", "_raw": "no JSON"}, second, *older]
         idle.run("stream", "erase", "a", "--yes", stdin=b"65540\n")
         assert newest(idle, "a", 1) == [second] and newest(idle, "a", 0) == []
         assert idle.ask("/v1/streams/a/rows?limit=101", 400)["code"] == "invalid"
