@@ -7,7 +7,7 @@ import textwrap
 import duckdb
 import pytest
 
-from hold import Hold
+from hold import Hold, descriptor
 from log_program import LogProgram
 from test_leases import python
 
@@ -111,3 +111,16 @@ def test_a_deleted_chunk_is_not_counted_while_a_lease_keeps_it(swapped):
     # The chunk returns under the same name.
     hold.run("apply", "--from", f"file://{hold.data_dir.parent}/store", "--blocks", "0..")
     assert counted(hold) == all_say(range(ROWS))
+
+
+def test_the_files_of_overlapping_chunks_have_no_block_twice(hold, origin):
+    def get(first, end, salt=""):
+        chunk = descriptor("d", first, end, {"a.bin": origin.put(f"{first}-{end}{salt}", b"bytes")}, salt)
+        hold.run("chunk", "get", "-", stdin=json.dumps(chunk))
+        return chunk["id"]
+
+    get(0, 10), get(0, 20), get(12, 15)
+    newer, apart = get(0, 20, "again"), get(20, 30)
+    assert [file["chunk"] for file in hold.run("files", "d", "-o", "json").json()] == [newer, apart]
+    get(25, 40)
+    assert "two chunks of d" in hold.run("files", "d", code=1).stderr

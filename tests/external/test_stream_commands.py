@@ -236,3 +236,14 @@ def test_a_pipe_that_mixes_json_and_text_is_told_the_option_that_takes_both(daem
     assert "--format lines" in daemon.run("append", "first", stdin=mixed, code=2).stderr
     daemon.run("append", "second", "--format", "lines", stdin=mixed)
     assert daemon.records("second") == mixed.splitlines()
+
+
+def test_a_check_of_the_whole_store_reads_every_table(idle: Daemon) -> None:
+    idle.serve("--seal-after", "1ms")
+    store = idle.place / "data/store"
+    for name in ("a", "b"):
+        idle.post(name, b'{"n":1}')
+    until(lambda: idle.run("store", "check", store.as_uri(), "-o", "json").json()[0]["chunks"] == 2, "both tables are sealed and checked")
+    idle.kill()
+    next(store.glob("default/b/chunks/*/records.parquet")).unlink()
+    assert "default/b/chunks/" in idle.run("store", "check", store.as_uri(), code=5).stderr

@@ -50,6 +50,7 @@ pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing};
 pub use registry::Streams;
 pub use site::Site;
 pub use site::backup::{BackedUp, back_up};
+pub use site::cards::folders_of_tables;
 pub use site::claim::{Ack, Door, IfClaimed, Owner};
 pub use site::copies::TableCopies;
 pub use site::identity::{Claimed, Identity};

@@ -31,6 +31,19 @@ pub(crate) struct Stored {
     pub(crate) is_damaged: bool,
 }
 
+/// Returns the folders of all tables below the store of a daemon, in all its namespaces. It waits for the store.
+///
+/// # Errors
+/// Those of the store.
+pub fn folders_of_tables(store: &Store) -> Result<Vec<String>, Error> {
+    let mut all = Vec::new();
+    for namespace in store.place().folders(CARDS)? {
+        let cards = Cards { store: store.clone(), namespace };
+        all.extend(cards.folders()?.into_values().map(|folder| format!("{}/{folder}", cards.namespace)));
+    }
+    Ok(all)
+}
+
 impl Cards {
     /// Returns the store in a folder of the namespace.
     pub(crate) fn store_in(&self, folder: &str) -> Store {

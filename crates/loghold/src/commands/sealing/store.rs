@@ -84,7 +84,18 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let (store, notes) = (settings.store(url)?, Notes::new(settings));
     let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
     let mut meter = Meter::new(&notes, "checked");
-    let found = audit(&store, depth, &mut |done, all| meter.show(done, Some(all), String::new))?;
+    let mut look = |store: &_| audit(store, depth, &mut |done, all| meter.show(done, Some(all), String::new));
+    let mut found = look(&store)?;
+    // People give the URL of --store too, which has no file of its own.
+    for folder in if found.manifests == 0 { streams::folders_of_tables(&store)? } else { Vec::new() } {
+        let own = look(&store.below(&folder))?;
+        (found.manifests, found.chunks) = (found.manifests + own.manifests, found.chunks + own.chunks);
+        (found.files, found.bytes) = (found.files + own.files, found.bytes + own.bytes);
+        found.problems.extend(own.problems.into_iter().map(|mut problem| {
+            problem.name = format!("{folder}/{}", problem.name);
+            problem
+        }));
+    }
     drop(meter);
     let problems = found.problems.into_iter();
     let report = CheckReport {
@@ -112,8 +123,8 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         .hint(DAMAGE))
 }
 
-const DAMAGE: &str = "put missing and damaged objects back from a backup of the store, or give them up with `loghold store \
-                      accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";
+const DAMAGE: &str = "put missing and damaged objects back from a backup of the store. Otherwise run `loghold stream accept-loss NAME` \
+                      for a stream, or give them up with `loghold store accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";
 
 fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
