@@ -91,7 +91,8 @@ def rate(binary: str, send: Callable[[int, int], object], partitions: int = 1) -
     with daemon(binary) as (kafka, api, _):
         connection = http.client.HTTPConnection("127.0.0.1", api)
         ask(connection, "POST", RECORDS_PATH, b"{}")
-        ask(connection, "PATCH", f"/v1/streams/t?partitions={partitions}", b"")
+        if partitions > 1:
+            ask(connection, "PATCH", f"/v1/streams/t?partitions={partitions}", b"")
         began = time.monotonic()
         send(kafka, api)
         seconds = time.monotonic() - began
@@ -108,7 +109,9 @@ def reading_rate(binary: str, requests: list[bytes], partitions: int) -> float:
     with daemon(binary, partitions) as (kafka, _, _):
         subprocess.run(["kcat", "-L", "-b", f"127.0.0.1:{kafka}", "-t", "t"], check=True, capture_output=True)
         exchange(kafka, requests)
-        words = ["kcat", "-C", "-b", f"127.0.0.1:{kafka}", "-t", "t", "-o", "0", "-c", str(RECORDS), "-f", ".", "-X", "fetch.queue.backoff.ms=1"]
+        words = ["kcat", "-C", "-b", f"127.0.0.1:{kafka}", "-t", "t", "-o", "0", "-c", str(RECORDS), "-f", "."]
+        # librdkafka pauses for a second when its queue is full.
+        words += ["-X", f"queued.min.messages={RECORDS}", "-X", "queued.max.messages.kbytes=2000000"]
         began = time.monotonic()
         assert len(subprocess.run(words, check=True, capture_output=True).stdout) == RECORDS
         return RECORDS / (time.monotonic() - began)

@@ -6,6 +6,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
+use crate::server::http::protocol::signal_at;
 use crate::server::http::reply::{JSON, Problem};
 use crate::server::http::route::Route;
 
@@ -37,15 +38,21 @@ pub(super) fn of(routes: &[Route]) -> Value {
 }
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
+    let is_otlp = signal_at(route.path).is_some();
     let contents: Map<String, Value> = match (route.schema)(schemas) {
         Some(schema) => Map::from_iter([(JSON.to_owned(), json!({ "schema": schema }))]),
         None => route
             .texts
             .iter()
-            .map(|kind| ((*kind).to_owned(), json!({ "schema": { "type": "string" } })))
+            .map(|kind| ((*kind).to_owned(), json!({ "schema": { "type": if *kind == JSON && is_otlp { "object" } else { "string" } } })))
             .collect(),
     };
-    let problem = json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } });
+    // OTLP has its own form of a failure, in the encoding of the request.
+    let problem = if is_otlp {
+        contents.clone().into()
+    } else {
+        json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } })
+    };
     let responses = json!({
         route.status.as_str(): { "description": route.what, "content": contents },
         "default": { "description": "The reason for the failure", "content": problem },

@@ -173,7 +173,7 @@ pub(super) fn elastic_error(problem: &Problem) -> Value {
     json!({ "type": kind, "reason": reason })
 }
 
-fn signal_at(path: &str) -> Option<Signal> {
+pub(super) fn signal_at(path: &str) -> Option<Signal> {
     let below = path.strip_prefix("/v1/streams/").and_then(|rest| rest.get(rest.find('/')?..));
     Signal::ALL.into_iter().find(|signal| signal.path() == below.unwrap_or(path))
 }
