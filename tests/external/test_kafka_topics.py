@@ -168,6 +168,7 @@ def test_a_group_keeps_the_partitions_in_which_it_has_no_offset_yet(daemon: Daem
 def test_many_topics_with_short_names_are_listed(daemon: Daemon) -> None:
     for name in "abcdefghijklmnopqrst":
         daemon.post(name, b"{}")
+    assert len(AdminClient(BROKER).list_topics(timeout=10).topics) == 20
     make("u", 256)
     assert len(AdminClient(BROKER).list_topics(timeout=RUN_SECONDS_MAX).topics) == 21
 
