@@ -469,7 +469,7 @@ def test_people_say_what_they_want_once_and_for_all_planners(fleet):
     had = {name: fleet.blocks_of(name) for name in "abc"}
     fleet.workers["a"].kill()
     threading.Event().wait(8)
-    assert {name: fleet.blocks_of(name) for name in "abc"} == had, "it would be lost, and nothing moves"
+    assert {name: fleet.blocks_of(name) for name in "abc"} == had, f"it would be lost, and nothing moves: {fleet.planners[0].said()}"
     fleet.join("a")
     fleet.run("pause", "a", "--undo")
     until(lambda: fleet.status()["a"]["state"] == "here", "the maintenance is over")

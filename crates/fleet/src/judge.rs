@@ -32,6 +32,8 @@ const SILENT_PART: usize = 5;
 #[derive(Debug, Default)]
 pub struct Judge {
     seen: HashMap<String, Seen>,
+    /// The last time at which too many workers were silent.
+    frozen_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -93,9 +95,14 @@ impl Judge {
             staying.map(|(_, silence)| silence).filter(|silence| **silence != Silence::Lost).collect();
         let silent = counted.iter().filter(|silence| ***silence != Silence::None).count();
         let is_frozen = silent > 1 && silent * SILENT_PART > counted.len();
+        if is_frozen {
+            self.frozen_at = Some(now);
+        }
+        // After an outage of the store, the workers return one by one. The last ones are late, and not lost.
+        let may_lose = !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= patience.silent);
         let state = |(sign, silence): (&Sign, &Silence)| match silence {
             Silence::Lost => State::Lost,
-            Silence::Long if !is_frozen && !paused.contains(&sign.beat.name) => State::Lost,
+            Silence::Long if may_lose && !paused.contains(&sign.beat.name) => State::Lost,
             _ if leaving.contains(&sign.beat.name) => State::Leaving,
             Silence::Long | Silence::Short => State::Silent,
             Silence::None => State::Here,
@@ -202,6 +209,14 @@ mod tests {
     fn many_that_are_silent_at_once_are_not_lost() {
         let (states, is_frozen) = states(&[(0, &[1, 1, 1, 1]), (9_999, &[1, 1, 2, 2])], Some(State::Here));
         assert_eq!((states[0], is_frozen), (State::Silent, true));
+    }
+
+    #[test]
+    fn the_last_one_to_return_after_an_outage_gets_time_for_it() {
+        for (seconds, state) in [(9_089, State::Silent), (9_090, State::Lost)] {
+            let rounds: [(u64, &[u64]); 3] = [(0, &[1, 1, 1]), (9_000, &[1, 1, 1]), (seconds, &[1, 2, 2])];
+            assert_eq!(states(&rounds, Some(State::Here)), (vec![state, State::Here, State::Here], false));
+        }
     }
 
     #[test]
