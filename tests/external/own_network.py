@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import ctypes
 import fcntl
+import io
 import multiprocessing
 import os
 import socket
@@ -11,6 +12,8 @@ import struct
 import threading
 from collections.abc import Iterator
 
+import pyarrow
+import pyarrow.parquet
 import pytest
 
 CLONE_NEWNET = 0x4000_0000
@@ -21,10 +24,27 @@ PRELOADED = ["pytest", "pyiceberg.catalog.rest", "pyiceberg.io.pyarrow", "pyarro
 
 
 @contextlib.contextmanager
+def _no_new_arrow_threads() -> Iterator[None]:
+    """Starts one thread in each of Arrow's two pools, and lets them start no more. A pool's thread outlives its test, and
+    one that began in a network of its own would reach no server of a later test."""
+    counts = pyarrow.cpu_count(), pyarrow.io_thread_count()
+    pyarrow.set_cpu_count(1)
+    pyarrow.set_io_thread_count(1)
+    file = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table({"a": [1], "b": [2]}), file)
+    pyarrow.parquet.read_table(io.BytesIO(file.getvalue()))
+    try:
+        yield
+    finally:
+        pyarrow.set_cpu_count(counts[0])
+        pyarrow.set_io_thread_count(counts[1])
+
+
+@contextlib.contextmanager
 def loopback_alone() -> Iterator[None]:
     """Gives such a network to this thread, and to all processes and threads that it starts."""
     libc = ctypes.CDLL(None, use_errno=True)
-    with open("/proc/thread-self/ns/net", "rb") as before:
+    with _no_new_arrow_threads(), open("/proc/thread-self/ns/net", "rb") as before:
         if libc.unshare(CLONE_NEWNET) != 0:
             pytest.skip(f"no network of our own here: {os.strerror(ctypes.get_errno())}")
         try:
