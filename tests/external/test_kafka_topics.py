@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 
 import pytest
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Message, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, Message, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from hold import RUN_SECONDS_MAX, until
@@ -184,6 +184,43 @@ def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
         until(lambda: consumer.get_watermark_offsets(TopicPartition("plain", 0), RUN_SECONDS_MAX) == (3, 3), "the other topic is empty")
         assert consumer.get_watermark_offsets(TopicPartition("t", 0), RUN_SECONDS_MAX) == (0, 3)
     assert described("t", "cleanup.policy", "retention.ms") == ["compact", "-1"]
+
+
+@pytest.mark.parametrize("mishap", ["an old copy", "a lost log", "an erasure and a lost log"])
+def test_a_compacted_topic_gets_its_records_back_from_the_table(idle: Daemon, mishap: str) -> None:
+    data, options = idle.place / "data", ("--seal-after", "1s", "--store", f"file://{idle.place}/store")
+    (idle.place / "store").mkdir()
+
+    def add(numbers: range) -> None:
+        send("t", *({"key": f"k{n}", "value": None if n == 4 else b"\xff" * n if n % 2 else json.dumps({"n": n}, separators=(",", ":")), "partition": n % 3} for n in numbers))
+        sealed(idle)
+
+    def everything(count: int) -> list[tuple[int, int, bytes, bytes | None, object]]:
+        with reading(dict.fromkeys(range(3), OFFSET_BEGINNING)) as consumer:
+            return sorted((one.partition(), one.offset(), one.key(), one.value(), one.timestamp()) for one in take(consumer, count))
+
+    idle.serve(*options)
+    make("t", 3, cleanup_policy="compact")
+    add(range(6))
+    idle.kill()
+    shutil.copytree(data, idle.place / "copy", ignore=shutil.ignore_patterns(".ask"))
+    idle.serve(*options)
+    add(range(6, 12))
+    expected = everything(12)
+    if "erasure" in mishap:
+        idle.run("stream", "erase", "t", "--yes", stdin=b"2")
+        until(lambda: len(rows("SELECT _record FROM t")) == 11, "the row is gone")
+        later = {row["_key"].encode() for row in rows("SELECT _key FROM t WHERE _record > 2")}
+        expected = [record for record in expected if record[2] in later]
+    idle.kill()
+    shutil.rmtree(data if mishap == "an old copy" else data / "streams/t/log")
+    if mishap == "an old copy":
+        shutil.copytree(idle.place / "copy", data)
+    idle.serve(*options, "--take-over")
+    assert everything(len(expected)) == expected
+    add(range(12, 15))
+    assert [record[:3] for record in everything(len(expected) + 3) if record not in expected] == [(n % 3, 4, b"k%d" % n) for n in range(12, 15)]
+    assert ("would restore less than their state" in (idle.place / "serve.log").read_text()) == ("erasure" in mishap)
 
 
 def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:

@@ -11,7 +11,7 @@ const BEGINNING_MICROS: u64 = 1_767_225_600_000_000;
 const MICROS_IN_EPOCH: u64 = 500_000;
 
 /// The number of a timeline is up to a second later than its time.
-const TIMELINE_AHEAD: Duration = Duration::from_secs(2);
+pub(super) const TIMELINE_AHEAD: Duration = Duration::from_secs(2);
 
 /// Where each epoch of a log's records begins. Both numbers grow from one to the next.
 #[derive(Clone, Debug, Default)]

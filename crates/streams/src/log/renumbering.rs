@@ -9,6 +9,7 @@ use host::{Clock, TimeSource};
 use rtrans::{Batch, KeyedAppend, Level, Log, Record, TransId};
 
 use crate::error::Error;
+use crate::log::epochs::TIMELINE_AHEAD;
 use crate::log::home::Home;
 
 /// Records are copied in appends of about this size, unless a key keeps more of them together.
@@ -63,6 +64,46 @@ impl Renumbered {
         Ok(Renumbered { log, time, shift, first, next: first })
     }
 
+    /// Like [`Renumbered::begin`], and puts earlier records before those of the old log. They have their new ids.
+    pub(crate) fn after(
+        earlier: impl Iterator<Item = Result<Record, Error>>,
+        take_room: &dyn Fn(usize) -> Result<(), Error>,
+        (home, clock): (&Home, &Clock),
+        shift: Shift,
+        first: TransId,
+    ) -> Result<Renumbered, Error> {
+        let changed = || Error::Later("the table has changed while its records were read".to_owned());
+        let mut earlier = earlier.peekable();
+        let oldest = earlier.peek().cloned().ok_or_else(changed)??;
+        // Their timeline is older than any that they have had, so a Kafka client that has read them need not go back.
+        let time = Arc::new(Replayed { clock: clock.clone(), micros: AtomicU64::new(0) });
+        time.set(oldest.appended_at.and_then(|at| at.checked_sub(TIMELINE_AHEAD)));
+        let writer = || home.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)));
+        let (log, same) = (writer()?, Shift([first, first]));
+        log.begin_at(oldest.id)?;
+        let mut filled = Renumbered { log, time: Arc::clone(&time), shift: same, first, next: oldest.id };
+        filled.copy(
+            earlier.enumerate().map(|(place, record)| {
+                record.and_then(|record| {
+                    (record.id.get() == oldest.id.get() + place as u64).then_some(record).ok_or_else(changed)
+                })
+            }),
+            &[],
+            take_room,
+        )?;
+        if filled.next.get() != shift.apply(first.get()) {
+            return Err(changed());
+        }
+        filled.log.close()?;
+        time.set(None);
+        Ok(Renumbered { log: writer()?, time: Arc::clone(&time), shift, first, next: first })
+    }
+
+    /// Returns whether it has records that the old log lacks.
+    pub(crate) fn is_refilled(&self) -> bool {
+        self.log.first_id().get() < self.shift.apply(self.first.get())
+    }
+
     /// Copies the records that it lacks. `take_room` is asked before each append, with its size.
     pub(crate) fn catch_up(
         &mut self,
@@ -70,11 +111,19 @@ impl Renumbered {
         take_room: &dyn Fn(usize) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let end = old.next_id();
-        let keys = old.keyed_appends()?;
+        self.copy(old.scan(self.next..end).map(|record| Ok(record?)), &old.keyed_appends()?, take_room)
+    }
+
+    fn copy(
+        &mut self,
+        records: impl Iterator<Item = Result<Record, Error>>,
+        keys: &[KeyedAppend],
+        take_room: &dyn Fn(usize) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let key_at = |id: TransId| {
             keys.binary_search_by_key(&id, |append| append.first).ok().and_then(|at| keys.get(at))
         };
-        let mut records = old.scan(self.next..end).peekable();
+        let mut records = records.peekable();
         while let Some(first) = records.next().transpose()? {
             let (key, time, mut bytes) = (key_at(first.id), first.appended_at, first.bytes.len());
             let mut run = vec![first];
@@ -96,9 +145,7 @@ impl Renumbered {
 
     fn append(&mut self, run: &[Record], key: Option<&KeyedAppend>) -> Result<(), Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
-        let since =
-            first.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-        self.time.micros.store(u64::try_from(since.as_micros()).unwrap_or(0), Ordering::Relaxed);
+        self.time.set(first.appended_at);
         let batch =
             run.iter().fold(Batch::new().level(Level::Os), |batch, one| batch.push(one.type_no, &one.bytes));
         let batch = key.iter().fold(batch, |batch, append| batch.key(append.key));
@@ -120,7 +167,13 @@ impl Renumbered {
                 name if is_relay(old.reader(), name) => Role::Relay,
                 _ => Role::Follower,
             };
-            let next = self.shift.apply(TransId::after(status.position).max(self.first).get());
+            let next = TransId::after(status.position);
+            // Its position is among the records from the table, which have kept their numbers.
+            let next = if self.is_refilled() && role == Role::Follower && next <= self.first {
+                next.max(self.log.first_id()).get().min(self.shift.apply(self.first.get()))
+            } else {
+                self.shift.apply(next.max(self.first).get())
+            };
             open_consumer(self.log.reader(), &status.name, role)?
                 .reset(TransId::new(next.saturating_sub(1)))?;
         }
@@ -133,6 +186,14 @@ impl Renumbered {
 
     pub(crate) fn log(&self) -> &Log {
         &self.log
+    }
+}
+
+impl Replayed {
+    /// `None` stands for the present time.
+    fn set(&self, time: Option<SystemTime>) {
+        let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+        self.micros.store(u64::try_from(since.as_micros()).unwrap_or(0), Ordering::Relaxed);
     }
 }
 

@@ -10,6 +10,7 @@ mod numbers;
 pub(crate) mod offsets;
 mod pinning;
 mod readers;
+mod refill;
 mod requests;
 pub(crate) mod settings;
 mod strays;

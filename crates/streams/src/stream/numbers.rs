@@ -3,6 +3,7 @@
 //! They differ when a log continues a table that has records of another one. No stored row may change, so a new log takes the
 //! place of the old one. It has a mark until the store knows it, and nothing is sealed or erased meanwhile.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -15,9 +16,10 @@ use sealer::{Continuation, SealedTables, continue_store, first_in_step};
 use crate::error::Error;
 use crate::log::renumbering::{Renumbered, Shift};
 use crate::site::name::SEALER;
+use crate::site::settings::Cleanup;
 use crate::stream::loss::damaged_in;
 use crate::stream::requests::{Joint, Request};
-use crate::stream::{Own, Stream};
+use crate::stream::{Own, Stream, refill};
 
 /// How often the sealer compares the numbers again, for as long as that fails.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
@@ -29,7 +31,8 @@ pub(super) struct Numbers {
     tried_at: Mutex<Option<Duration>>,
     /// Why the last new log could not be made.
     failure: Mutex<Option<String>>,
-    /// Whether an earlier program has written the log, and its numbers were not compared yet. They may be about to change.
+    /// Whether its numbers may be about to change: an earlier program has written the log and they were not compared yet, or a
+    /// compacted log is being made again.
     is_unsettled: AtomicBool,
 }
 
@@ -64,7 +67,8 @@ impl Stream {
     /// [`Error::Later`].
     pub fn expect_numbered(&self) -> Result<(), Error> {
         if self.named().is_some_and(|named| named.numbers.is_unsettled.load(Ordering::Relaxed)) {
-            let why = "after an upgrade, its store has to say once which numbers its records have";
+            let why =
+                "after an upgrade or a restore, its store has to say once which numbers its records have";
             return Err(Error::Later(format!("the stream {} waits for its store: {why}", self.name())));
         }
         Ok(())
@@ -202,10 +206,19 @@ impl Stream {
         let first = joint.start.max(after_gaps);
         let unread =
             old.consumers()?.iter().map(|one| TransId::after(one.position)).min().unwrap_or(first).max(first);
-        let copy = |first| {
-            let mut new =
-                Renumbered::begin(&dir.next_home(&named.table)?, &named.site.clock, joint.shift, first)?;
-            new.catch_up(&old, &|bytes| named.site.take_room(bytes)).map(|()| new)
+        let take_room = |bytes| named.site.take_room(bytes);
+        let copy = |first: TransId| {
+            let (home, clock) = (dir.next_home(&named.table)?, &named.site.clock);
+            let refilled = own.refilled(joint.shift.apply(first.get()))?;
+            let mut new = if refilled.is_empty() {
+                Renumbered::begin(&home, clock, joint.shift, first)?
+            } else {
+                // An application that read the old log now would go on with a part of its state.
+                named.numbers.is_unsettled.store(true, Ordering::Relaxed);
+                let earlier = refill::records(&named.table_store(), refilled);
+                Renumbered::after(earlier, &take_room, (&home, clock), joint.shift, first)?
+            };
+            new.catch_up(&old, &take_room).map(|()| new)
         };
         let mut new = copy(first).or_else(|error| if unread > first { copy(unread) } else { Err(error) })?;
         drop(old);
@@ -217,8 +230,8 @@ impl Stream {
                 erasures
                     .iter_mut()
                     .try_for_each(|one| renumber(one, joint, [old.reader(), new.log().reader()]))?;
-                warn_of_skipped(&named.name, &old, new.first)?;
-                if self.is_compacted() && (new.first > old.first_id() || !joint.shift.is_none()) {
+                warn_of_skipped(&named.name, &old, &new)?;
+                if self.is_compacted() && new.log().first_id() > old.first_id() {
                     let what = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
                     tracing::warn!(stream = named.name, "{what}");
                 }
@@ -231,6 +244,18 @@ impl Stream {
 }
 
 impl Own {
+    /// Returns the numbers of the records that a new log gets from the table, if those of the old log follow from `end` on.
+    fn refilled(&self, end: u64) -> Result<Range<u64>, Error> {
+        let named = &self.named;
+        let Some(before) = TransId::new(end).filter(|_| named.in_force().cleanup == Cleanup::Compact) else {
+            return Ok(end..end);
+        };
+        // A record that is being erased must not come back.
+        let erased = named.erasures.all()?.iter().flat_map(Request::named).filter(|id| *id < end).max();
+        let first = refill::first_without_hole(&named.table_store(), before)?.get();
+        Ok(first.max(erased.map_or(0, |id| id + 1))..end)
+    }
+
     /// Tells the store of a new log, if there is one.
     fn join_table(&self) -> Result<(), Error> {
         let Own { named, output } = self;
@@ -262,10 +287,11 @@ fn renumber(request: &mut Request, joint: Joint, [old, new]: [&Reader; 2]) -> Re
     request.renumber(old, joint).map(|()| request.place_in(new))
 }
 
-fn warn_of_skipped(stream: &str, old: &Log, first: TransId) -> Result<(), Error> {
+fn warn_of_skipped(stream: &str, old: &Log, new: &Renumbered) -> Result<(), Error> {
     for consumer in old.consumers()?.iter().filter(|one| !is_sealer(old.reader(), &one.name)) {
         let next = TransId::after(consumer.position).max(old.first_id());
-        if next < first {
+        let first = if new.is_refilled() { new.log().first_id() } else { new.first };
+        if next < first && next <= new.first {
             let (consumer, records) = (&consumer.name, first.get() - next.get());
             tracing::warn!(
                 stream,
