@@ -335,14 +335,18 @@ impl Sealer {
         }
     }
 
+    /// Returns when the records that wait are old enough for a chunk. `None` if none waits, or the plan has no age.
+    pub fn due_in(&self) -> Option<Duration> {
+        self.plan.cut.due_in(&self.scout.as_ref()?.whole, self.clock.wall())
+    }
+
     /// Waits until another step may find more to seal: until a new record arrives, or one second at most.
     ///
     /// # Errors
     /// [`Error::Log`].
     pub fn wait(&self) -> Result<(), Error> {
         let next = self.reader.next_id();
-        let age = self.scout.as_ref().and_then(|scout| self.plan.cut.due_in(&scout.whole, self.clock.wall()));
-        let timeout = age.unwrap_or(WAIT_MAX).clamp(Duration::from_millis(1), WAIT_MAX);
+        let timeout = self.due_in().unwrap_or(WAIT_MAX).clamp(Duration::from_millis(1), WAIT_MAX);
         match self.reader.follow(next).next_within(timeout) {
             // The next step reports these, with their consequence for sealing.
             Ok(_) | Err(rtrans::Error::RolledBack { .. } | rtrans::Error::Trimmed { .. }) => Ok(()),

@@ -157,6 +157,11 @@ impl Output {
         Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
     }
 
+    /// Returns when the records that its sealer has seen are old enough for a chunk.
+    pub(crate) fn due_in(&self) -> Option<Duration> {
+        locked(&self.sealer).sealer.as_ref()?.sealer.due_in()
+    }
+
     /// Notes that the sealer has work, so that a store that hangs before its step is reported too.
     pub(crate) fn note_work(&self) {
         locked(&self.seen).work.get_or_insert((self.now(), 0));

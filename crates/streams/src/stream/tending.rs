@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::locked;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -29,6 +30,9 @@ pub(crate) struct Pace {
 
 /// The pause after a step that has panicked. It has printed its message.
 const AFTER_PANIC: Duration = Duration::from_secs(2);
+
+/// A sealer that knows when its chunk is due by age looks at new records only after so many bytes, because they may fill it earlier.
+const UNSEEN_BYTES_MAX: u64 = 4 << 20;
 
 impl Pace {
     /// For streams with a name. There may be a thousand, and only this process writes them, so a quiet one is looked at rarely.
@@ -114,10 +118,10 @@ async fn seal(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
         changes.mark_unchanged();
         let own = Arc::clone(output);
         let work = move |stream: &Stream| {
-            (stream.take_sealing_turn(&own), host::locked(stream.log().flow()).unsealed > 0)
+            (stream.take_sealing_turn(&own), locked(stream.log().flow()).unsealed > 0, own.due_in())
         };
-        let (turn, has_records) =
-            step(stream, &pace.sealers, work).await.unwrap_or((Turn::After(AFTER_PANIC), false));
+        let (turn, has_records, due_in) =
+            step(stream, &pace.sealers, work).await.unwrap_or((Turn::After(AFTER_PANIC), false, None));
         match turn {
             Turn::Now => output.sealed.notify_waiters(),
             Turn::After(pause) => drop(timeout(pause.max(pace.seal[0]), output.configured.notified()).await),
@@ -125,21 +129,41 @@ async fn seal(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
                 output.configured.notified().await;
             }
             Turn::Soon => {
-                // Nothing tells a sealer that records have become old.
+                // Nothing tells a sealer that records have become old, or that a relay has confirmed them.
                 let pause = match stream.named() {
                     Some(named) if has_records => {
-                        (named.in_force().seal_after / 20).clamp(pace.seal[0], pace.seal[1])
+                        due_in.unwrap_or(named.in_force().seal_after / 20).clamp(pace.seal[0], pace.seal[1])
                     }
                     Some(_) => pace.table[1],
                     None => pace.seal[1],
                 };
-                sleep(pace.seal[0]).await;
+                let may_rest = due_in.is_some() && stream.named().is_some();
+                let bytes_min = if may_rest { UNSEEN_BYTES_MAX } else { 0 };
+                let news = until_news(stream, &mut changes, (pace.seal[0], bytes_min));
                 tokio::select! {
-                    () = until_change(&mut changes, pause.saturating_sub(pace.seal[0])) => {}
+                    _ = timeout(pause.max(pace.seal[0]), news) => {}
                     () = output.configured.notified() => {}
                 }
             }
         }
+    }
+}
+
+/// Waits for a pause, and then for a change of the log. Appends count only once they have brought so many bytes.
+async fn until_news(stream: &Stream, changes: &mut watch::Receiver<()>, (pause, bytes_min): (Duration, u64)) {
+    let unsealed = || locked(stream.log().flow()).unsealed_bytes;
+    let at_first = unsealed();
+    let mut before = at_first;
+    sleep(pause).await;
+    while changes.changed().await.is_ok() && bytes_min > 0 {
+        // An append is counted a moment after its change.
+        sleep(pause).await;
+        changes.mark_unchanged();
+        let now = unsealed();
+        if now <= before || now - at_first >= bytes_min {
+            break;
+        }
+        before = now;
     }
 }
 
