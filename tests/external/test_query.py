@@ -1,6 +1,7 @@
 """`POST /v1/query` and `loghold query`: formats, parameters, messages, rights, and the limits of the engine's process."""
 
 import csv
+import hashlib
 import http.client
 import io
 import json
@@ -118,6 +119,7 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
         ("SELECT items[1].qti FROM orders", 400, [1, 17], "did you mean qty?"),
         ("SELECT * FROM ordrs", 404, [1, 15], "did you mean orders?"),
         ("SELECT coutn(*) FROM orders", 400, [1, 8], "did you mean count?"),
+        ("SELECT sum(customer.city) FROM orders", 400, [1, 8], "convert the value first, as in TRY_CAST(x AS DOUBLE)"),
         ("SELECT * FROM orders WHERE", 400, [1, 27], None),
         ("SELECT 'open", 400, [1, 8], None),
     ]:
@@ -250,6 +252,23 @@ def test_the_tables_of_a_plan_have_their_sealed_and_unsealed_rows(idle: Daemon) 
     idle.serve("--plan", weather.plan, "--log", idle.place / "log")
     assert {"name": "weather.readings"} in rows("SHOW TABLES")
     assert rows("SELECT count(*) AS n, sum(readings.value) AS total FROM weather.readings WHERE transid > 30") == [{"n": 70, "total": 4585}]
+
+
+def test_a_search_for_an_id_and_the_newest_rows_read_little_of_a_table(idle: Daemon) -> None:
+    idle.serve("--seal-after", "1s", "--kafka", "off")
+    ids = [hashlib.sha256(b"%d" % number).hexdigest()[:16] for number in range(40_000)]
+    for first in (0, 20_000):
+        idle.post("t", "".join(json.dumps({"trace_id": one}) + "\n" for one in ids[first : first + 20_000]).encode())
+        until(lambda: idle.ask("/v1/streams")["streams"][0]["unsealed"] == 0, "all is sealed")
+
+    def scanned(sql: str) -> str:
+        return next(line for line in rows(f"EXPLAIN ANALYZE {sql}")[0]["plan"].splitlines() if "DataSourceExec" in line)
+
+    search = f"SELECT _record FROM t WHERE trace_id = '{ids[7]}'"
+    assert rows(search) == [{"_record": 8}] and "row_groups_pruned_bloom_filter=2 total → 1 matched" in scanned(search)
+    newest = "SELECT trace_id FROM t ORDER BY _record DESC LIMIT 3"
+    assert [row["trace_id"] for row in rows(newest)] == ids[:-4:-1]
+    assert "output_rows=3," in scanned(newest) and "files_opened=1," in scanned(newest)
 
 
 def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:

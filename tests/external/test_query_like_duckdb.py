@@ -26,6 +26,11 @@ SELECT id FROM orders WHERE createdAt >= '{day}' AND createdAt < DATE '{day}' + 
 SELECT count(*), count(coupon), min(id), max(id), min(_record), max(_record), min(createdAt), max(kilos) FROM orders
 SELECT count(*), min(id), max(_record) FROM orders WHERE id > {id}
 SELECT _record, id FROM orders ORDER BY _record DESC LIMIT 7
+SELECT * FROM (SELECT id, _record AS number FROM orders) o ORDER BY number DESC LIMIT {id} OFFSET 2
+SELECT id FROM orders ORDER BY _record LIMIT {id}
+SELECT id FROM orders WHERE paid ORDER BY _record DESC LIMIT 7
+SELECT id, 0 - _record AS _record FROM orders ORDER BY 2 DESC LIMIT 3
+SELECT a.id, (SELECT count(*) FROM orders) FROM (FROM orders ORDER BY _record DESC LIMIT 5) a JOIN orders b ON a.id = b.id + 9
 SELECT id, coupon FROM orders ORDER BY coupon DESC, id LIMIT 9 OFFSET 2
 SELECT id FROM orders ORDER BY createdAt, id LIMIT 5
 SELECT _rest->>'total', _rest->'total', _rest->>'$.total.was[1]', _rest->'total'->'was'->>0, upper(_rest->>'total') FROM orders

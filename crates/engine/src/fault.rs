@@ -97,6 +97,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
                 ..Fault::new(Cause::Query, format!("there is no function {name}"))
             }
         }
+        other if let Some(fault) = of_misfit(&other.message(), sql) => fault,
         DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
             Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
                 .hint("write it as a join")
@@ -121,8 +122,20 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
             }
         }
     };
-    fault.what = fault.what.chars().take(LETTERS_MAX).collect();
+    fault.what = fault.what.replace("Utf8View", "VARCHAR").chars().take(LETTERS_MAX).collect();
     fault
+}
+
+/// Shortens an error that lists every type which a function takes.
+fn of_misfit(message: &str, sql: &str) -> Option<Fault> {
+    let (name, rest) = message.strip_prefix("Function '")?.split_once("' failed to match any signature")?;
+    let kind = rest.split_once("but received ")?.1.split(|letter: char| !letter.is_alphanumeric()).next()?;
+    let value = if kind == "String" { "a text".to_owned() } else { format!("a value of the type {kind}") };
+    let fault = Fault::new(Cause::Query, format!("{name} does not take {value}"));
+    Some(Fault {
+        place: place_of(name, sql),
+        ..fault.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
+    })
 }
 
 /// Arrow panics when it gets no memory.

@@ -8,9 +8,9 @@
 //! | `table/` | those tables as `DataFusion` reads them |
 //! | `dialect/` | turns SQL as people write it for `DuckDB` into SQL that `DataFusion` knows |
 //! | `plan`, `fault` | from a statement to a plan, and from an error to a sentence with a place |
-//! | `answer/` | rows in each format |
+//!
+//! Whatever runs for each row belongs in `engine_rows`, because this crate is never optimised.
 
-mod answer;
 mod confine;
 mod dialect;
 mod fault;
@@ -22,10 +22,10 @@ mod table;
 use std::io;
 use std::panic::AssertUnwindSafe;
 
+use engine_rows::Writer;
 use futures_util::{FutureExt, TryStreamExt};
 use query_wire::Query;
 
-use crate::answer::Writer;
 use crate::link::{Link, Pipes};
 use crate::session::Session;
 
@@ -63,7 +63,7 @@ async fn answer(session: &Session, query: &Query, link: &Link) -> datafusion::er
     let mut rows = plan::rows_of(session, query, link).await?;
     let mut writer = Writer::new(query.format, &rows.schema())?;
     while let Some(batch) = rows.try_next().await? {
-        writer.write(&batch, |bytes| link.send(bytes))?;
+        writer.write(&batch, &|bytes| link.send(bytes))?;
     }
     Ok(link.send(&writer.finish()?)?)
 }

@@ -16,13 +16,14 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use engine_rows::sql_name;
 use query_wire::{Ask, Cause, Fault, Query, Table};
 
 use crate::dialect::{self, Relation};
 use crate::fault::{failed, unknown, wrong};
 use crate::link::Link;
 use crate::session::Session;
-use crate::table::{DaemonTable, sql_name};
+use crate::table::DaemonTable;
 
 pub(crate) async fn rows_of(
     session: &Session,

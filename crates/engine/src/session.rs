@@ -12,14 +12,13 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::dialect;
 use crate::link::Link;
-use crate::table::{STORE, Store};
+use crate::table::{EndsOnly, Pieces, STORE, Store};
 
-const SETTINGS: [(&str, &str); 10] = [
+const SETTINGS: [(&str, &str); 9] = [
     // `dialect` spells each name as its table does.
     ("sql_parser.enable_ident_normalization", "false"),
     ("sql_parser.collect_spans", "true"),
     ("sql_parser.default_null_ordering", "nulls_last"),
-    ("optimizer.expand_views_at_output", "true"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
     ("execution.parquet.reorder_filters", "true"),
@@ -29,7 +28,10 @@ const SETTINGS: [(&str, &str); 10] = [
     ("execution.sort_pushdown_buffer_capacity", "16777216"),
 ];
 
-pub(crate) struct Session(SessionState);
+pub(crate) struct Session {
+    state: SessionState,
+    pieces: Arc<Pieces>,
+}
 
 impl Session {
     pub(crate) fn new(memory: u64, threads: usize) -> Result<Session> {
@@ -49,26 +51,30 @@ impl Session {
         let mut builder =
             SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
         builder.scalar_functions().get_or_insert_default().extend(dialect::functions());
-        Ok(Session(builder.with_expr_planners(planners).build()))
+        let state = builder.with_expr_planners(planners).with_optimizer_rule(Arc::new(EndsOnly)).build();
+        Ok(Session { state, pieces: Arc::new(Pieces::new(memory / 16)) })
     }
 
     pub(crate) fn function_names(&self) -> Vec<&str> {
         let own = self
-            .0
+            .state
             .scalar_functions()
             .keys()
-            .chain(self.0.aggregate_functions().keys())
-            .chain(self.0.window_functions().keys());
+            .chain(self.state.aggregate_functions().keys())
+            .chain(self.state.window_functions().keys());
         own.map(String::as_str).chain(dialect::macro_names().map(|name| -> &str { name })).collect()
     }
 
     /// Returns a context without tables, so that no query sees those of the client before.
     pub(crate) fn context(&self, link: &Link) -> Result<SessionContext> {
-        let config = self.0.config().clone().with_create_default_catalog_and_schema(true);
-        let builder = SessionStateBuilder::new_from_existing(self.0.clone()).with_config(config);
+        let config = self.state.config().clone().with_create_default_catalog_and_schema(true);
+        let builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);
         let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
         let url = ObjectStoreUrl::parse(STORE)?;
-        state.runtime_env().register_object_store(url.as_ref(), Arc::new(Store(link.clone())));
+        state.runtime_env().register_object_store(
+            url.as_ref(),
+            Arc::new(Store { link: link.clone(), pieces: Arc::clone(&self.pieces) }),
+        );
         Ok(SessionContext::new_with_state(state))
     }
 }

@@ -10,11 +10,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         kinds: &[Clocks, Locks],
         reason: "the order of those that wait for memory, and when one gives up",
     },
-    Allowed {
-        file: "crates/engine/src/answer/json.rs",
-        kinds: &[Locks],
-        reason: "options that are made once",
-    },
+    Allowed { file: "crates/engine-rows/src/json.rs", kinds: &[Locks], reason: "options that are made once" },
     Allowed {
         file: "crates/engine/src/link.rs",
         kinds: &[Locks, Spawns],

@@ -25,7 +25,7 @@ use query_wire::{Cause, Fault};
 
 use crate::dialect::times::{INTERVAL, in_days, with_seconds};
 use crate::fault::{unknown, wrong};
-use crate::table::{is_text, sql_name};
+use engine_rows::{is_text, sql_name};
 
 /// The planner replaces each call of these. They are registered only so that their names are known.
 const REPLACED: [&str; 4] = ["double_if_decimal", "widened_if_whole", "rounded_if_fraction", "epoch_ms"];

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,20 +11,27 @@ use futures_util::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{
     Attributes, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload,
-    ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions, PutOptions, PutPayload,
-    PutResult, Result,
+    ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
+    PutPayload, PutResult, Result, coalesce_ranges,
 };
 use query_wire::{Ask, PIECE_BYTES_MAX};
 
 use crate::link::Link;
+use crate::table::pieces::Pieces;
 
 pub(crate) const STORE: &str = "daemon://tables";
 
 /// How many pieces of one range are asked for at a time.
 const AHEAD: usize = 4;
 
+/// Two ranges are read as one if no more lies between them. A larger gap is other columns, which cost more than a request.
+const GAP_BYTES_MAX: u64 = 32 << 10;
+
 #[derive(Debug)]
-pub(crate) struct Store(pub(crate) Link);
+pub(crate) struct Store {
+    pub(crate) link: Link,
+    pub(crate) pieces: Arc<Pieces>,
+}
 
 fn refused<T>() -> Result<T> {
     Err(Error::NotSupported { source: "the engine only reads parts of the files of tables".into() })
@@ -31,11 +39,19 @@ fn refused<T>() -> Result<T> {
 
 impl Store {
     fn pieces(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
-        let (link, name, end) = (self.0.clone(), name.to_string(), range.end);
+        let (link, kept, name, end) =
+            (self.link.clone(), Arc::clone(&self.pieces), name.to_string(), range.end);
         let read = move |start: u64| {
-            let (link, ask) =
-                (link.clone(), Ask::Read(name.clone(), start..end.min(start + PIECE_BYTES_MAX as u64)));
-            async move { link.ask(ask).await }
+            let (link, kept) = (link.clone(), Arc::clone(&kept));
+            let place = (name.clone(), start..end.min(start + PIECE_BYTES_MAX as u64));
+            async move {
+                if let Some(piece) = kept.get(&place) {
+                    return Ok(piece);
+                }
+                link.ask(Ask::Read(place.0.clone(), place.1.clone()))
+                    .await
+                    .inspect(|piece| kept.keep(place, piece))
+            }
         };
         let pieces = stream::iter(range.step_by(PIECE_BYTES_MAX)).map(read).buffered(AHEAD);
         pieces.map_err(|fault| Error::Generic { store: "daemon", source: Box::new(fault) }).boxed()
@@ -56,6 +72,10 @@ impl ObjectStore for Store {
         };
         let payload = GetResultPayload::Stream(self.pieces(location, range.clone()));
         Ok(GetResult { payload, meta, range, attributes: Attributes::new(), extensions: Extensions::new() })
+    }
+
+    async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        coalesce_ranges(ranges, |range| self.get_range(location, range), GAP_BYTES_MAX).await
     }
 
     async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {

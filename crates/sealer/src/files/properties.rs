@@ -3,7 +3,7 @@
 use std::io;
 
 use arrow_array::RecordBatch;
-use arrow_schema::{DataType, Schema};
+use arrow_schema::{DataType, Field, Schema};
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
@@ -54,6 +54,8 @@ const SHAPED_ZSTD_LEVEL: i32 = 1;
 const WIDE_COLUMNS: usize = 256;
 /// Numbers get a dictionary if there seem to be no more different ones than this: a quarter of a row group.
 const NUMBERS_MAX: f64 = 32_768.0;
+/// The share of row groups that a Bloom filter fails to rule out. It then takes two to four bytes for each different id.
+const FALSE_HITS: f64 = 0.002;
 
 /// Returns what all files have in common. They are sorted by their first column.
 fn common_properties() -> Result<WriterPropertiesBuilder, ParquetError> {
@@ -100,6 +102,12 @@ pub(super) fn properties_of_shape(
             properties = properties.set_column_data_page_size_limit(items.path().clone(), LIST_PAGE_BYTES);
         }
     }
+    for id in schema.fields().iter().filter(|field| first.is_some() && is_id(field)) {
+        let path = ColumnPath::new(vec![id.name().clone()]);
+        properties = properties
+            .set_column_bloom_filter_fpp(path.clone(), FALSE_HITS)
+            .set_column_bloom_filter_max_ndv(path, SHAPED_GROUP_ROWS as u64);
+    }
     let Some(sample) = first.and_then(sample_of) else { return Ok(properties.build()) };
     let fast = Compression::ZSTD(ZstdLevel::try_new(SHAPED_ZSTD_LEVEL)?);
     let halves = WriterProperties::builder().set_max_row_group_row_count(Some(sample.num_rows().div_ceil(2)));
@@ -118,6 +126,14 @@ pub(super) fn properties_of_shape(
         }
     }
     Ok(properties.build())
+}
+
+/// People search such a column for one value, and its statistics rule out no row group, so it gets a Bloom filter.
+fn is_id(field: &Field) -> bool {
+    let name = field.name();
+    *field.data_type() == DataType::Utf8
+        && (["id", "uuid"].contains(&name.as_str())
+            || ["_id", "Id", "ID", "_uuid"].iter().any(|end| name.ends_with(end)))
 }
 
 /// Returns the part of a first portion that is worth examining: of a few rows, only the columns that are large.
@@ -255,7 +271,6 @@ mod tests {
 
     use arrow_array::builder::{Float64Builder, ListBuilder};
     use arrow_array::{ArrayRef, BinaryArray, Int64Array, StringArray};
-    use arrow_schema::Field;
     use host::sim::Random;
 
     use super::*;
@@ -278,6 +293,31 @@ mod tests {
         let chosen = properties_of_shape(&rows.schema(), Some(&rows)).unwrap();
         for (name, _, has_dictionary) in columns {
             assert_eq!(chosen.dictionary_enabled(&name.into()), has_dictionary, "{name}");
+        }
+    }
+
+    #[test]
+    fn texts_that_are_named_as_ids_get_a_bloom_filter_unless_the_file_is_short() {
+        let (text, number): (ArrayRef, ArrayRef) =
+            (Arc::new(StringArray::from(vec!["a"])), Arc::new(Int64Array::from(vec![1])));
+        let columns = [
+            ("id", &text, true),
+            ("trace_id", &text, true),
+            ("orderId", &text, true),
+            ("paid", &text, false),
+            ("user_id", &number, false),
+        ];
+        let rows =
+            RecordBatch::try_from_iter(columns.map(|(name, values, _)| (name, Arc::clone(values)))).unwrap();
+        for first in [Some(&rows), None] {
+            let chosen = properties_of_shape(&rows.schema(), first).unwrap();
+            for (name, _, has_filter) in columns {
+                assert_eq!(
+                    chosen.bloom_filter_properties(&name.into()).is_some(),
+                    has_filter && first.is_some(),
+                    "{name}"
+                );
+            }
         }
     }
 

@@ -1,11 +1,10 @@
 //! `Writer`: turns rows into the bytes of an answer.
 
-pub(crate) mod json;
-
 use std::sync::Arc;
 use std::{io, mem};
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::error::Result;
@@ -14,15 +13,22 @@ use datafusion::parquet::basic::{Compression, ZstdLevel};
 use datafusion::parquet::file::properties::WriterProperties;
 use query_wire::{Format, Heading, PIECE_BYTES_MAX};
 
-use crate::answer::json::Values;
-use crate::table::sql_name;
+use crate::json::{self, Values};
+use crate::types::{sql_name, without_views};
 
 /// A row group is in memory until it is complete.
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
-pub(crate) struct Writer {
+/// One answer, while its rows arrive.
+pub struct Writer {
     schema: SchemaRef,
     output: Output,
+}
+
+impl std::fmt::Debug for Writer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Writer").field("schema", &self.schema).finish_non_exhaustive()
+    }
 }
 
 enum Output {
@@ -32,9 +38,10 @@ enum Output {
 }
 
 impl Writer {
-    pub(crate) fn new(format: Format, schema: &Schema) -> Result<Writer> {
+    /// Begins an answer with these columns.
+    pub fn new(format: Format, schema: &Schema) -> Result<Writer> {
         // Batches may differ from their plan in whether a column can have nulls.
-        let nullable = |field: &Arc<Field>| Field::new(field.name(), field.data_type().clone(), true);
+        let nullable = |field: &Arc<Field>| Field::new(field.name(), without_views(field.data_type()), true);
         let schema = Arc::new(Schema::new(schema.fields().iter().map(nullable).collect::<Vec<_>>()));
         let output = match format {
             Format::Arrow => Output::Arrow(Box::new(StreamWriter::try_new(Vec::new(), &schema)?)),
@@ -52,15 +59,16 @@ impl Writer {
         Ok(Writer { schema, output })
     }
 
-    pub(crate) fn write(
-        &mut self,
-        batch: &RecordBatch,
-        send: impl Fn(&[u8]) -> io::Result<()>,
-    ) -> Result<()> {
+    /// Adds rows, and passes the finished bytes to `send`.
+    pub fn write(&mut self, batch: &RecordBatch, send: &dyn Fn(&[u8]) -> io::Result<()>) -> Result<()> {
         let options =
             RecordBatchOptions::new().with_row_count(Some(batch.num_rows())).with_match_field_names(false);
-        let batch =
-            RecordBatch::try_new_with_options(Arc::clone(&self.schema), batch.columns().to_vec(), &options)?;
+        let plain = batch.columns().iter().map(|column| cast(column, &without_views(column.data_type())));
+        let batch = RecordBatch::try_new_with_options(
+            Arc::clone(&self.schema),
+            plain.collect::<Result<_, _>>()?,
+            &options,
+        )?;
         let bytes = match &mut self.output {
             Output::Arrow(writer) => {
                 writer.write(&batch)?;
@@ -93,7 +101,7 @@ impl Writer {
     }
 
     /// Returns the last bytes.
-    pub(crate) fn finish(self) -> Result<Vec<u8>> {
+    pub fn finish(self) -> Result<Vec<u8>> {
         Ok(match self.output {
             Output::Text { format: Format::Json, bytes, .. } => [&bytes[..], b"\n]\n"].concat(),
             Output::Text { bytes, .. } => bytes,

@@ -76,7 +76,7 @@ impl EncoderFactory for Faithful {
     }
 }
 
-pub(super) fn write(value: &impl serde::Serialize, out: &mut Vec<u8>) {
+pub(crate) fn write(value: &impl serde::Serialize, out: &mut Vec<u8>) {
     let _memory_takes_all = serde_json::to_writer(out, value);
 }
 

@@ -1,0 +1,11 @@
+//! The parts of the engine that run for each row. A release build optimises them, and not the crate `engine`, which only
+//! plans: its walks over SQL would take minutes to optimise.
+
+mod answer;
+mod json;
+mod json_path;
+mod types;
+
+pub use answer::Writer;
+pub use json_path::{Extracted, json_at, to_json};
+pub use types::{is_text, sql_name};
