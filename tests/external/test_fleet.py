@@ -278,6 +278,41 @@ def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes
 
 @pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
+def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_away(fleet, request):
+    moto, hold = request.getfixturevalue("moto"), fleet.hold("a")
+    hold.environment |= {"LOGHOLD_WORKER": "a", "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "1s"}
+    serving = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
+    try:
+        until(lambda: "a" in fleet.status(), "it has joined")
+        fleet.run("plan")
+        until(lambda: min(fleet.copies("a")) == 1, "it has all")
+        until(lambda: any(hold.data_dir.rglob("names.json")), "it has found the table")
+        until(lambda: not any("/manifests/" in path for _, path in requests_of_a_second(moto)), "it has read the table")
+        with Moto.silence(), urllib.request.urlopen(f"http://{serving.address}/v1/namespaces/trial/tables/records", timeout=60) as answer:
+            assert json.load(answer)["metadata"]["snapshots"][0]["summary"]["total-records"] == str(BLOCKS)
+    finally:
+        serving.running.kill()
+
+
+@pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
+def test_a_planner_says_that_its_store_was_removed(fleet, request):
+    bucket = request.getfixturevalue("moto").client()
+    fleet.join("a")
+    fleet.plan()
+    until(lambda: min(fleet.copies()) == 1, "it has all")
+    for entry in bucket.list_objects_v2(Bucket="fleet")["Contents"]:
+        bucket.delete_object(Bucket="fleet", Key=entry["Key"])
+    until(lambda: "if its stream was removed" in fleet.planners[0].said(), "the planner says so")
+
+
+def requests_of_a_second(moto):
+    before = len(moto.requests)
+    threading.Event().wait(1)
+    return moto.requests[before:]
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_new_chunk_leaves_the_store_once(fleet, request):
     moto, served = request.getfixturevalue("moto"), []
     try:

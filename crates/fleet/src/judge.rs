@@ -99,7 +99,8 @@ impl Judge {
             self.frozen_at = Some(now);
         }
         // After an outage of the store, the workers return one by one. The last ones are late, and not lost.
-        let may_lose = !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= patience.silent);
+        let may_lose =
+            !is_frozen && self.frozen_at.is_none_or(|at| now.saturating_sub(at) >= patience.silent);
         let state = |(sign, silence): (&Sign, &Silence)| match silence {
             Silence::Lost => State::Lost,
             Silence::Long if may_lose && !paused.contains(&sign.beat.name) => State::Lost,

@@ -178,6 +178,19 @@ impl Planner {
         Ok(round)
     }
 
+    /// Returns a store that has lost the manifests which this planner has read from it, as that of a removed stream has.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn lost_store(&mut self) -> Result<Option<String>, Error> {
+        for chain in &mut self.stores {
+            if !chain.is_intact()? {
+                return Ok(Some(chain.store().url().to_owned()));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the signs of all workers. Some stores cut a listing short, so a worker of the last plan is
     /// requested by its name before it counts as gone.
     fn signs(&self) -> Result<Vec<Sign>, Error> {

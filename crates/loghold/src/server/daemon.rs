@@ -146,6 +146,16 @@ impl Daemon {
         }
     }
 
+    /// Lets a worker of a fleet know the tables of its chunks. It never ends.
+    pub(super) async fn keep_learning(self: Arc<Daemon>) {
+        loop {
+            for store in self.health.fleet.newest_plan().iter().flat_map(|plan| &plan.stores) {
+                self.catalog.learn(&store.url).await;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
     /// Returns the figures of the named streams. It may wait for the disk. `None` without DIR.
     pub(super) fn report_on_streams(&self) -> Option<StreamsReport> {
         let (now, all) = (self.now(), &self.streams);

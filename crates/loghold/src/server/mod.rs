@@ -153,6 +153,7 @@ async fn serve(
     let (daemon, http, others) =
         (Arc::clone(&supervisor.daemon), supervisor.http.clone(), Arc::clone(&supervisor.others));
     tokio::spawn(Arc::clone(&daemon).keep_looking());
+    tokio::spawn(Arc::clone(&daemon).keep_learning());
     tokio::spawn(http.clone().keep_watching());
     let supervisor = Arc::new(Mutex::new(supervisor));
     let engines = async {

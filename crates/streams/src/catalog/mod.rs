@@ -36,6 +36,8 @@ use crate::stream::Stream;
 /// How old the search of a bucket may be: for a list of all datasets, and when a name is not known.
 const SEARCH_EVERY: Duration = Duration::from_secs(30);
 const SEARCH_AGAIN: Duration = Duration::from_secs(1);
+/// The same while no query waits for it.
+const SEARCH_UNASKED: Duration = Duration::from_mins(10);
 
 /// How long a request waits for a search, and for the first one of a bucket. The search goes on without it.
 const SEARCH_MAX: Duration = Duration::from_secs(3);
@@ -193,13 +195,13 @@ impl Catalog {
     /// Returns the dataset of this name.
     ///
     /// # Errors
-    /// [`Error::NoDataset`], which says what is known of the name.
+    /// [`Error::NoDataset`], which says what is known of the name; [`Error::Later`] if a bucket has never answered.
     pub async fn namespace(&self, name: &str) -> Result<Arc<Namespace>, Error> {
         if let Some(namespace) = self.open(name, true)? {
             return Ok(namespace);
         }
         self.search(SEARCH_AGAIN).await;
-        self.open(name, false)?.ok_or_else(|| Error::NoDataset(locked(&self.0.state).why_not(name)))
+        self.open(name, false)?.ok_or_else(|| locked(&self.0.state).why_not(name))
     }
 
     /// With `is_early`, a name of an earlier process does not count yet, because its store may be gone.
@@ -335,6 +337,23 @@ impl Catalog {
         all.into_iter().map(|what| Concern::TableFailing.because(what)).chain(incomplete).collect()
     }
 
+    /// Reads the tables of a store before any query does, so that they can be queried while the store is away.
+    pub async fn learn(&self, store: &str) {
+        let is_served = locked(&self.0.state).buckets.iter().any(|bucket| bucket.path_of(store).is_some());
+        let is_it = |known: &Named| known.url == store.trim_end_matches('/');
+        let name = || {
+            locked(&self.0.state).names.0.iter().find(|(_, known)| is_it(known)).map(|(name, _)| name.clone())
+        };
+        if !is_served || name().is_some_and(|name| locked(&self.0.state).opened.contains_key(&name)) {
+            return;
+        }
+        self.search(SEARCH_UNASKED).await;
+        if let Some(Ok(Some(namespace))) = name().map(|name| self.open(&name, false)) {
+            // A failure becomes a condition, and is tried again.
+            drop(namespace.tables().await);
+        }
+    }
+
     /// Checks the sealed datasets that were queried, so that a condition begins and ends without the next query.
     pub async fn look_again(&self) {
         self.0.named.iter().for_each(SharedStore::look_again);
@@ -383,10 +402,16 @@ impl State {
         }
     }
 
-    fn why_not(&self, name: &str) -> String {
+    fn why_not(&self, name: &str) -> Error {
         let others: Vec<&str> = self.names.of_dataset(name).filter(|other| *other != name).collect();
         let away = self.buckets.iter().find(|bucket| locked(&bucket.seen).is_away);
-        match (self.names.0.get(name), away) {
+        if let Some(bucket) = away.filter(|bucket| locked(&bucket.seen).stores.is_none()) {
+            return Error::Later(format!(
+                "the bucket {} does not answer, so it is not known whether it has a dataset {name}",
+                bucket.name
+            ));
+        }
+        Error::NoDataset(match (self.names.0.get(name), away) {
             (Some(store), _) => format!("the dataset {name} was in {}, and is not there any more", store.url),
             _ if !others.is_empty() => {
                 format!("several stores have a dataset {name}: they are called {}", others.join(" and "))
@@ -395,6 +420,6 @@ impl State {
                 format!("no dataset {name} is known, and the bucket {} does not answer", bucket.name)
             }
             _ => format!("no dataset {name} is sealed into the buckets that are served"),
-        }
+        })
     }
 }

@@ -114,6 +114,12 @@ pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> Outcome<Ex
     Ok(if round.copies_short > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
+/// Takes a round. Also returns a store that is gone.
+fn look(planner: &mut Planner) -> Result<(Round, Option<String>), chunk_store::Error> {
+    let round = planner.round()?;
+    Ok((round, planner.lost_store()?))
+}
+
 pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit> {
     if arguments.silent_after > arguments.lost_after {
         return Err(Failure::usage("--lost-after is shorter than --silent-after"));
@@ -131,15 +137,16 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit
     run_until_stopped(runtime()?, Until::default(), async {
         loop {
             let round;
-            (round, planner) = in_thread("the planner", move || (planner.round(), planner)).await?;
+            (round, planner) = in_thread("the planner", move || (look(&mut planner), planner)).await?;
             let problem = match round {
-                Ok(round) => {
+                Ok((round, lost)) => {
                     if round.is_new {
                         let report = PlanReport::new(&round);
                         out.print_line(&report, &report.line())?;
                     }
                     let frozen = "so many workers are silent that nothing is decided until they are back";
-                    round.is_frozen.then(|| frozen.to_owned())
+                    let lost = lost.map(|url| format!("the store {url} has lost its manifests: if its stream was removed, stop this planner and the workers"));
+                    lost.or_else(|| round.is_frozen.then(|| frozen.to_owned()))
                 }
                 Err(error) if error.is_transient() => {
                     Some(format!("the store fails, and is asked again: {error}"))
