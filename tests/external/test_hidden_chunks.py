@@ -124,3 +124,15 @@ def test_the_files_of_overlapping_chunks_have_no_block_twice(hold, origin):
     assert [file["chunk"] for file in hold.run("files", "d", "-o", "json").json()] == [newer, apart]
     get(25, 40)
     assert "two chunks of d" in hold.run("files", "d", code=1).stderr
+
+
+def test_the_macros_refuse_chunks_that_overlap(swapped, origin):
+    hold, _ = swapped
+    file = next(hold.data_dir.glob("dataset_id=*/first_block=0/*/*/rows.parquet"))
+    chunk = descriptor("swapped", 5, 8, {"rows.parquet": origin.put("again", file.read_bytes())})
+    hold.run("chunk", "get", "-", stdin=json.dumps(chunk))
+    with pytest.raises(duckdb.Error, match="two chunks have the block 5"):
+        of_duckdb(hold)
+    for engine, script in OTHERS.items():
+        with pytest.raises(AssertionError, match="two chunks have the block 5"):
+            python(hold, engine, textwrap.dedent(script))

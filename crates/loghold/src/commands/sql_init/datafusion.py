@@ -105,6 +105,14 @@ def files_in(root, below, table):
     return files
 
 
+def expect_each_block_once(files):
+    """Only chunks of other programs can overlap, and their rows would count twice."""
+    chunks = sorted({parts_of(file)[1:] for file in files})
+    for (_, last, _), (first, _, _) in zip(chunks, chunks[1:]):
+        if first <= last:
+            raise RuntimeError(f"two chunks have the block {first}: run it again, and if that stays, use `loghold with` or remove one of them")
+
+
 def loghold_chunks(context, name, dataset, table):
     """Registers a table of a dataset, or all of them as "*", where each chunk names its file anew. A query that says
     `first_block < b and last_block >= a` opens only the files of the chunks that have a block in a..b.
@@ -118,8 +126,9 @@ def loghold_chunks(context, name, dataset, table):
     roots = [root for root in DATA_DIRS if os.path.isdir(os.path.join(root, below))]
     if not roots:
         raise FileNotFoundError(f"no chunk of {dataset} is here")
+    files = sorted((file for root in roots for file in files_in(root, below, table)), key=parts_of)
+    expect_each_block_once(files)
     if any(next(glob.iglob(f"{glob.escape(root)}/{below}/*/*/*/_shape-*.json"), None) for root in roots):
-        files = sorted((file for root in roots for file in files_in(root, below, table)), key=parts_of)
         if not files:
             raise FileNotFoundError(f"no chunk of {dataset} with a table {table} is here; the table '*' is all of them")
         rows = shaped_rows(files, PARTS)

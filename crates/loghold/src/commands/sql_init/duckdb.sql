@@ -16,6 +16,17 @@ CREATE OR REPLACE MACRO loghold_hidden() AS TABLE
 CREATE OR REPLACE MACRO loghold_part(path, part) AS
   regexp_extract(path, '.*/' || part || '=([^/]*)/', 1);
 
+-- The blocks in a range at which a chunk begins within another one. Only chunks of other programs can overlap.
+CREATE OR REPLACE MACRO loghold_repeated(dataset, table_name, from_block, before_block) AS TABLE
+  SELECT first_block FROM (
+    SELECT DISTINCT
+      loghold_part(file, 'chunk') AS chunk,
+      loghold_part(file, 'first_block')::UBIGINT AS first_block,
+      loghold_part(file, 'last_block')::UBIGINT AS last_block
+    FROM glob(@GLOBS@))
+  WHERE first_block < before_block AND last_block >= from_block AND chunk NOT IN (SELECT chunk FROM loghold_hidden())
+  QUALIFY first_block <= max(last_block) OVER (ORDER BY first_block, chunk ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING);
+
 -- The rows of all chunks that have a block from `from_block` to before `before_block`: whole chunks, and only their files
 -- are opened. Compare the table's own block number as well to cut the rows; with `columns = "auto"` it is `_record - 1`.
 -- `table_name` may be a pattern, as '*' where each chunk names its file anew. A chunk that is removed meanwhile ends the query
@@ -53,6 +64,9 @@ CREATE OR REPLACE MACRO loghold_chunks(
       TRY_CAST(loghold_part("loghold file", 'last_block') AS UBIGINT) >= from_block, false))
     AND (by_name OR COLUMNS(lambda c: c = if(by_name, 'loghold file', 'first_block'))::UBIGINT < before_block)
     AND (by_name OR COLUMNS(lambda c: c = if(by_name, 'loghold file', 'last_block'))::UBIGINT >= from_block)
+    AND (SELECT if(count(*) = 0, true, error('two chunks have the block ' || min(first_block)
+        || ': run it again, and if that stays, use `loghold with` or remove one of them'))
+      FROM loghold_repeated(dataset, table_name, from_block, before_block))
     AND CASE WHEN ("loghold chunk 1" IS NULL) = ("loghold chunk 2" IS NULL) THEN "loghold chunk 1" IS NULL
       ELSE error('chunks were replaced or removed while the query listed them: run it again') END;
 

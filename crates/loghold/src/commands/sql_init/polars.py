@@ -129,6 +129,14 @@ def files_in(root, dataset, table):
     return files
 
 
+def expect_each_block_once(files):
+    """Only chunks of other programs can overlap, and their rows would count twice."""
+    chunks = sorted({parts_of(file)[1:] for file in files})
+    for (_, last, _), (first, _, _) in zip(chunks, chunks[1:]):
+        if first <= last:
+            raise RuntimeError(f"two chunks have the block {first}: run it again, and if that stays, use `loghold with` or remove one of them")
+
+
 def loghold_chunks(dataset, table, from_block=0, before_block=2**64 - 1, by_name=True):
     """The rows of all chunks that have a block in the range: whole chunks, and only their files are read.
 
@@ -141,6 +149,7 @@ def loghold_chunks(dataset, table, from_block=0, before_block=2**64 - 1, by_name
     if not files:
         raise FileNotFoundError(f"no chunk of {dataset} with a table {table} is here; the table '*' is all of them")
     wanted = [file for first, last, file in files if first < before_block and last >= from_block]
+    expect_each_block_once(wanted)
     latest = files[-1][2]
     columns_from = [file for _, _, file in files] if by_name or shapes_beside(latest) else [latest]
     return scan(wanted, columns_from) if wanted else scan([latest], columns_from).head(0)
