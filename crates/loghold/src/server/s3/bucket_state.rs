@@ -21,6 +21,10 @@ use crate::terminal::notes::{LastProblem, Notes};
 const ASK_EVERY: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// A list costs as much as twelve reads. The store of the streams is written all the time, which shows a refusal too, so only
+/// every so many requests to it are lists while it is well.
+const ASKS_FOR_A_LIST: usize = 8;
+
 /// A folder that no bucket has. Its list is short, and needs the same permission as any other.
 const NO_FOLDER: &str = ".loghold-none";
 
@@ -30,6 +34,7 @@ pub(super) struct BucketState {
     called: String,
     pub(super) outage: Arc<Outage>,
     refused: Mutex<Option<String>>,
+    asks_for_a_list: usize,
 }
 
 impl BucketState {
@@ -40,7 +45,8 @@ impl BucketState {
         } else {
             format!("the bucket {name}")
         };
-        BucketState { called, outage, refused: Mutex::default() }
+        let asks_for_a_list = if name == named::BUCKET { ASKS_FOR_A_LIST } else { 1 };
+        BucketState { called, outage, refused: Mutex::default(), asks_for_a_list }
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
@@ -68,9 +74,16 @@ impl BucketState {
             (async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await, || probe(&*store));
         let ask = async {
             let mut last = LastProblem::default();
-            loop {
+            for turn in (0..self.asks_for_a_list).cycle() {
+                let request = async {
+                    let may_spare = turn > 0 && self.trouble().is_none();
+                    if may_spare && matches!(probe().await, Err(object_store::Error::NotFound { .. })) {
+                        return Ok(None);
+                    }
+                    empty_list().await
+                };
                 if let Some(answer) =
-                    self.outage.ask(|| Clock::system().monotonic(), PATIENCE, empty_list(), &probe).await
+                    self.outage.ask(|| Clock::system().monotonic(), PATIENCE, request, &probe).await
                 {
                     let reason = answer.as_ref().err().map(|error| Reason::of(error).to_string());
                     last.say(

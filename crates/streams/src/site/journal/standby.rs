@@ -168,7 +168,8 @@ impl Standby {
             (end, self.is_listed) = (self.shelf.list()?.last_of(self.owner.number).max(last), true);
         }
         self.last = Some(end);
-        if end > last || self.follow_claims()? {
+        // An owner that was overtaken falls silent, so no request for claims is needed between two signs of life.
+        if end > last || (silence >= BEAT_EVERY && self.follow_claims()?) {
             return Ok(Sight::Alive);
         }
         if silence >= SILENCE_MAX && self.may_matter() && self.may_go_on()? {
