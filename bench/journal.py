@@ -8,6 +8,7 @@ import http.client
 import json
 import pathlib
 import random
+import re
 import shutil
 import socket
 import statistics
@@ -19,10 +20,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from goals import at_least, at_most
-from serve_kit import ask, free_port, running, stay_on_this_machine
+from local_minio import minio, variables_for
+from serve_kit import ask, free_port, stay_on_this_machine
 from streams import flat_event
 
-KEY, SECRET = "loghold", "a-long-password"
 PUT_SECONDS, OTHER_SECONDS = 0.070, 0.025
 # S3 Standard in us-east-1. Lists cost as much as puts, and removals are free.
 DOLLARS = {"write": 0.005 / 1000, "read": 0.0004 / 1000, "removal": 0.0}
@@ -33,7 +34,7 @@ class FarBucket:
     """Delays and counts the requests to MinIO."""
 
     def __init__(self, target: int) -> None:
-        self.target, self.listener, self.counts = target, socket.create_server(("127.0.0.1", 0), backlog=512), collections.Counter[str]()
+        self.target, self.listener, self.counts = target, socket.create_server(("127.0.0.1", 0), backlog=512), collections.Counter[tuple[str, str]]()
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self) -> None:
@@ -50,15 +51,18 @@ class FarBucket:
                 if piece.startswith((b"PUT /", b"GET /", b"HEAD /", b"POST /", b"DELETE /")):
                     line = piece[: piece.find(b"\r")]
                     is_removal, is_write = line.startswith(b"DELETE") or b"?delete" in line, line.startswith(b"P") or b"list-type" in line
-                    self.counts["removal" if is_removal else "write" if is_write else "read"] += 1
+                    kind = "removal" if is_removal else "write" if is_write else "read"
+                    self.counts[kind, "tables" if re.search(rb"(/|%2F)default(/|%2F)t\d", line) else "journal"] += 1
                     time.sleep(PUT_SECONDS if line.startswith(b"PUT") else OTHER_SECONDS)
                 target.sendall(piece)
             target.shutdown(socket.SHUT_WR)
 
-    def dollars_during(self, work: Callable[[], object]) -> float:
+    def dollars_during(self, work: Callable[[], object]) -> tuple[float, float]:
+        """Returns what a month of such requests costs: all of them, and those that concern no table."""
         self.counts.clear()
         seconds = timed(work)
-        return sum(DOLLARS[kind] * count for kind, count in self.counts.copy().items()) * MONTH_SECONDS / seconds
+        costs = [(part, DOLLARS[kind] * count * MONTH_SECONDS / seconds) for (kind, part), count in self.counts.copy().items()]
+        return sum(cost for _, cost in costs), sum(cost for part, cost in costs if part == "journal")
 
 
 class Member:
@@ -66,9 +70,7 @@ class Member:
         self.port, self.home = free_port(), pathlib.Path(tempfile.mkdtemp(dir=home))
         words = [binary, "-q", "serve", str(self.home), "--store", f"s3://lake/{store}", "--ack", "bucket"]
         words += ["--http", str(self.port), "--s3", "0", "--kafka", "off"]
-        variables = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1", "AWS_ALLOW_HTTP": "true"}
-        variables["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{bucket.listener.getsockname()[1]}"
-        self.process = subprocess.Popen(words, env=variables, stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen(words, env=variables_for(bucket.listener.getsockname()[1]), stdout=subprocess.DEVNULL)
 
     def append(self, body: bytes = b'{"n":1}', stream: str = "t") -> None:
         """Repeats it until it is acknowledged."""
@@ -160,13 +162,15 @@ def costs(start: Start, bucket: FarBucket, seconds: float) -> None:
     (owner := start()).append()
     start().append()
     owner.until_sealed()
-    report("a month with a standby, idle", bucket.dollars_during(lambda: time.sleep(seconds / 2)), "dollars", 7)
+    report("a month with a standby, idle", bucket.dollars_during(lambda: time.sleep(seconds / 2))[0], "dollars", 7)
 
     def send(sender: int) -> None:
         owner.append(stream=f"t{sender}")
 
     repeat(100, 10, send)
-    report("a month with a standby and 100 busy streams", bucket.dollars_during(lambda: repeat(100, seconds, send)), "dollars", 65)
+    whole, of_journal = bucket.dollars_during(lambda: repeat(100, seconds, send))
+    report("a month with a standby and 100 busy streams", whole, "dollars", 65)
+    report("  without the requests for their tables", of_journal, "dollars", 65)
     print(f"  requests in {seconds:.0f} s: {dict(bucket.counts)}", flush=True)
 
 
@@ -179,16 +183,9 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=300, help="how long the requests of busy streams are counted; a checkpoint comes every 300")
     options = parser.parse_args()
     stay_on_this_machine()
-    minio = shutil.which("minio")
-    if not minio:
-        raise SystemExit("minio is not on PATH")
-    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as folder:
-        home, port = pathlib.Path(folder), free_port()
-        (home / "minio/lake").mkdir(parents=True)
-        words = [minio, "server", "--quiet", "--address", f"127.0.0.1:{port}", str(home / "minio")]
-        with running(words, port, MINIO_ROOT_USER=KEY, MINIO_ROOT_PASSWORD=SECRET, MINIO_UPDATE="off", MINIO_BROWSER="off", HOME=folder):
-            for case in options.case or cases:
-                measure(case, options, FarBucket(port), home)
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, minio(pathlib.Path(home)) as port:
+        for case in options.case or cases:
+            measure(case, options, FarBucket(port), pathlib.Path(home))
 
 
 def measure(case: str, options: argparse.Namespace, bucket: FarBucket, home: pathlib.Path) -> None:

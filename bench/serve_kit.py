@@ -60,7 +60,10 @@ def running(words: list[str], port: int, **variables: str) -> Iterator[int]:
 def processor_seconds(pid: int) -> float:
     """Returns the processor time of a process and of its children, with those that have ended."""
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    children = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    children = []
+    for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(OSError):
+            children += (thread / "children").read_text().split()
     return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK") + sum(processor_seconds(int(child)) for child in children)
 
 

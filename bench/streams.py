@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import functools
 import http.client
+import itertools
 import json
 import pathlib
 import random
@@ -19,6 +20,7 @@ from collections.abc import Callable, Iterator
 import spans
 import streams_rivals as rivals
 from goals import at_most
+from local_minio import minio, variables_for
 from operators import spread
 from serve_kit import ask, free_port, in_turns, processor_seconds, running, stay_on_this_machine
 from serve_tables import Engine
@@ -30,7 +32,7 @@ BATCH, LARGE_BATCH = 1_000, 100_000
 SEAL_AFTER = "4s"
 RECORDS_A_SECOND, LOOK_SECONDS = 100_000, 20
 # The goals for flat events in one stream: the processor time beside that of each rival, and the memory.
-GOALS = {"ClickHouse with the same batches": 0.3, "ClickHouse with batches of 100,000": 0.8, "DuckDB's COPY of the whole file": 1.5}
+GOALS = {"ClickHouse with the same batches": 0.3, "ClickHouse with batches of 100,000": 0.8, "DuckDB's COPY of the whole file": 1.1}
 MIB_MAX = 128
 SPANS = 1_000 * spans.BATCH
 QUERIES = {
@@ -69,6 +71,24 @@ class Daemon:
         for number, batch in enumerate(batches):
             ask(self.api, "POST", f"/v1/streams/t{number % tables}/records", batch)
 
+    def post(self, path: str, body: bytes, headers: dict[str, str]) -> None:
+        """Repeats it while the daemon asks for patience."""
+        while True:
+            self.api.request("POST", path, body, headers)
+            answer = self.api.getresponse()
+            said = answer.read()
+            if answer.status not in (429, 503):
+                assert answer.status in (200, 201), said
+                return
+            time.sleep(0.1)
+
+    def again(self) -> "Daemon":
+        """Returns it with another connection, for another thread."""
+        return dataclasses.replace(self, api=http.client.HTTPConnection(self.api.host, self.api.port))
+
+    def close(self) -> None:
+        self.api.close()
+
     def unsealed(self) -> int:
         return sum(stream["unsealed"] for stream in json.loads(ask(self.api, "GET", "/v1/streams"))["streams"])
 
@@ -86,16 +106,16 @@ class Daemon:
 
 
 @contextlib.contextmanager
-def daemon(binary: str, *more: str, kafka: str = "off") -> Iterator[Daemon]:
+def daemon(binary: str, *more: str, kafka: str = "off", home: pathlib.Path | None = None, variables: dict[str, str] | None = None) -> Iterator[Daemon]:
     api, engines = free_port(), free_port()
     words = [binary, "-q", "serve", "--kafka", kafka, "--http", str(api), "--s3", str(engines), *more]
-    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, running([*words, home], api) as pid:
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as empty, running([*words, str(home or empty)], api, **variables or {}) as pid:
         yield Daemon(pid, http.client.HTTPConnection("127.0.0.1", api), engines)
 
 
-def loghold(binary: str, work: Work, memory: list[float]) -> float:
+def loghold(binary: str, work: Work, memory: list[float], *more: str, variables: dict[str, str] | None = None) -> float:
     batches = work.batches(BATCH)
-    with daemon(binary, "--seal-after", SEAL_AFTER) as served:
+    with daemon(binary, "--seal-after", SEAL_AFTER, *more, variables=variables) as served:
         served.unsealed()
         began = processor_seconds(served.pid)
         served.send(batches, work.tables)
@@ -127,15 +147,32 @@ def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = F
         print(f"  {spread(ratios, '.2f')}x of {rival}, {spread(theirs, '.2f')} s{verdict}", flush=True)
 
 
+def beside_one_stream(name: str, binary: str, work: Work, other: Callable[[], float], rounds: int, goal: float) -> None:
+    seconds = in_turns(rounds, {"one": lambda: loghold(binary, work, []), "other": other})
+    ratios = [other / one for other, one in zip(seconds["other"], seconds["one"], strict=True)]
+    print(f"{name}: {spread(seconds['other'], '.2f')} s of processor time")
+    print(f"  {spread(ratios, '.2f')}x of one stream in a directory, {spread(seconds['one'], '.2f')} s ({at_most(statistics.median(ratios), goal)})", flush=True)
+
+
+def many(binary: str, work: Work, rounds: int) -> None:
+    spread_out = Work(work.file, STREAMS)
+    beside_one_stream(f"the flat events in {STREAMS} streams", binary, work, lambda: loghold(binary, spread_out, []), rounds, 1.5)
+
+
+def bucket(binary: str, work: Work, rounds: int) -> None:
+    """The store is on MinIO, so the journal copies the log there. The time of MinIO does not count."""
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, minio(pathlib.Path(home)) as port:
+        stores = (f"s3://lake/round-{number}" for number in itertools.count())
+        beside_one_stream("the flat events in a bucket", binary, work, lambda: loghold(binary, work, [], "--store", next(stores), variables=variables_for(port)), rounds, 1.3)
+
+
 def telemetry(binary: str, rounds: int) -> None:
     """Sends spans over OTLP, and the rows that they make as JSON lines to a stream with the same columns."""
     requests, protobuf = spans.requests(SPANS), {"Content-Type": "application/x-protobuf"}
 
     def send(served: Daemon, path: str, bodies: list[bytes], headers: dict[str, str]) -> None:
         for body in bodies:
-            served.api.request("POST", path, body, headers)
-            answer = served.api.getresponse()
-            assert (answer.read(), answer.status)[1] in (200, 201)
+            served.post(path, body, headers)
 
     with daemon(binary) as served:
         send(served, "/v1/traces", requests, protobuf)
@@ -172,27 +209,33 @@ def burst(binary: str, work: Work) -> None:
     print(f"  unsealed after each million: {', '.join(f'{count:,}' for count in waiting)}", flush=True)
 
 
+def times_to_row(served: Daemon, batches: list[bytes], seen_at: Callable[[int], float]) -> list[float]:
+    """Returns the milliseconds from the request with a batch to its last row, while batches keep coming. The stream has one already."""
+    sent, times = [time.monotonic()], []
+
+    def send() -> None:
+        began = time.monotonic()
+        for number in range(1, LOOK_SECONDS * RECORDS_A_SECOND // BATCH):
+            time.sleep(max(0, began + number * BATCH / RECORDS_A_SECOND - time.monotonic()))
+            sent.append(time.monotonic())
+            served.send([batches[number % len(batches)]])
+
+    sender = threading.Thread(target=send)
+    sender.start()
+    while sender.is_alive():
+        count = len(sent)
+        if count > 1:
+            times.append((seen_at(count * BATCH) - sent[count - 1]) * 1000)
+    return times
+
+
 def freshness(binary: str, work: Work) -> None:
-    """Measures the time from the request with a batch to its last row in DuckDB, while batches keep coming."""
-    batches, sent = work.batches(BATCH), [time.monotonic()]
+    batches = work.batches(BATCH)
     with daemon(binary) as served:
         served.send(batches[:1])
-        engine, times = Engine(served.engines, 'lh."default".t0'), []
+        engine = Engine(served.engines, 'lh."default".t0')
         engine.ask("true", 1)
-
-        def send() -> None:
-            began = time.monotonic()
-            for number in range(1, LOOK_SECONDS * RECORDS_A_SECOND // BATCH):
-                time.sleep(max(0, began + number * BATCH / RECORDS_A_SECOND - time.monotonic()))
-                sent.append(time.monotonic())
-                served.send([batches[number % len(batches)]])
-
-        sender = threading.Thread(target=send)
-        sender.start()
-        while sender.is_alive():
-            count = len(sent)
-            if count > 1:
-                times.append((engine.ask(f"_record = {count * BATCH}", 1) - sent[count - 1]) * 1000)
+        times = times_to_row(served, batches, lambda record: engine.ask(f"_record = {record}", 1))
         engine.close()
     p99 = statistics.quantiles(times, n=100)[98]
     took = f"{statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99; {at_most(p99, 50)})"
@@ -221,7 +264,7 @@ def queries(binary: str, work: Work, rounds: int) -> None:
 
 
 def main() -> None:
-    cases = ["flat", "nested", "many", "spans", "burst", "freshness", "queries"]
+    cases = ["flat", "nested", "many", "many-beside-rivals", "bucket", "spans", "burst", "freshness", "queries"]
     parser = argparse.ArgumentParser(prog="cargo xtask bench streams", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=3)
@@ -238,7 +281,9 @@ def main() -> None:
         parts: dict[str, Callable[[], None]] = {
             "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, has_goals=True),
             "nested": lambda: compare("nested events", given.loghold, nested, given.rounds) if given.nested else print("nested events need --nested FILE"),
-            "many": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
+            "many": lambda: many(given.loghold, flat, given.rounds),
+            "bucket": lambda: bucket(given.loghold, flat, given.rounds),
+            "many-beside-rivals": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
             "spans": lambda: telemetry(given.loghold, given.rounds),
             "burst": lambda: burst(given.loghold, flat),
             "freshness": lambda: freshness(given.loghold, flat),

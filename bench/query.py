@@ -1,0 +1,204 @@
+"""Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
+of a large table beside those of a small one, and how soon an appended record is a row."""
+
+import argparse
+import contextlib
+import csv
+import dataclasses
+import functools
+import json
+import pathlib
+import random
+import statistics
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator
+
+import query_events as events
+from goals import at_most
+from operators import spread
+from query_rival import ClickHouse
+from serve_kit import ask, in_turns, processor_seconds, stay_on_this_machine
+from streams import BATCH, RECORDS_A_SECOND, SEAL_AFTER, Daemon, daemon, times_to_row
+
+SMALL = 1_000_000
+CREATED = "kind = 'change' AND change.operation = 'create'"
+POSTS = f"FROM social WHERE {CREATED} AND change.collection = 'social.feed.post' GROUP BY author"
+# Both engines understand these as they are.
+FIVE = {
+    "events of each kind": "SELECT change.collection AS event, count(*) AS events FROM social GROUP BY event ORDER BY events DESC",
+    "the same with their users": f"""SELECT change.collection AS event, count(*) AS events, count(DISTINCT author) AS users
+        FROM social WHERE {CREATED} GROUP BY event ORDER BY events DESC""",
+    "events in each hour": f"""SELECT change.collection AS event, hour(time) AS hour_of_day, count(*) AS events FROM social WHERE {CREATED}
+        AND change.collection IN ('social.feed.post', 'social.feed.repost', 'social.feed.like') GROUP BY event, hour_of_day ORDER BY hour_of_day, event""",
+    "who has posted first": f"SELECT author, min(time) AS first_post {POSTS} ORDER BY first_post LIMIT 3",
+    "who has posted longest": f"SELECT author, date_diff('millisecond', min(time), max(time)) AS span {POSTS} ORDER BY span DESC LIMIT 3",
+}
+# As in JSONBench, ClickHouse is told the types of the fields that the queries name.
+SOCIAL_TABLE = """CREATE TABLE social (author String, time DateTime64(6, 'UTC'), kind LowCardinality(String), account JSON,
+    change JSON(operation LowCardinality(String), collection LowCardinality(String))) ENGINE = MergeTree ORDER BY time
+    SETTINGS default_compression_codec = 'ZSTD(1)'"""
+SPAN_COLUMNS = "trace_id, span_id, parent_span_id, time, name, duration_ns, attributes"
+SPANS_TABLE = """CREATE TABLE otel_traces (trace_id String, span_id String, parent_span_id String, time DateTime64(6, 'UTC'),
+    name LowCardinality(String), duration_ns Int64, attributes String, INDEX ids trace_id TYPE bloom_filter(0.001) GRANULARITY 1)
+    ENGINE = MergeTree ORDER BY time SETTINGS default_compression_codec = 'ZSTD(1)'"""
+
+
+@dataclasses.dataclass
+class Bench:
+    binary: str
+    home: pathlib.Path
+    rounds: int
+
+    @contextlib.contextmanager
+    def served(self, name: str) -> Iterator[Daemon]:
+        with daemon(self.binary, "--seal-after", SEAL_AFTER, "--keep", "256MiB", "--query-time", "10m", home=self.home / name) as served:
+            yield served
+
+    def clickhouse(self) -> contextlib.closing[ClickHouse]:
+        return contextlib.closing(ClickHouse(self.home / "clickhouse"))
+
+
+def answer(served: Daemon, sql: str, kind: str = "text/csv") -> bytes:
+    served.api.request("POST", "/v1/query", sql.encode(), {"Accept": kind})
+    given = served.api.getresponse()
+    assert given.status == 200, given.read()
+    return given.read()
+
+
+def rows(served: Daemon, sql: str) -> list[list[str]]:
+    return list(csv.reader(answer(served, sql).decode().splitlines()[1:]))
+
+
+def fill(served: Daemon, stream: str, bodies: Iterable[bytes]) -> None:
+    """Sends the events, unless an earlier run has."""
+    if stream not in [one["name"] for one in json.loads(ask(served.api, "GET", "/v1/streams"))["streams"]]:
+        path, headers = ("/v1/traces", {"Content-Type": "application/x-protobuf"}) if stream == "otel_traces" else (f"/v1/streams/{stream}/records", {})
+        for body in bodies:
+            served.post(path, body, headers)
+    served.wait_until_idle()
+
+
+def milliseconds(call: Callable[..., object], *arguments: object) -> float:
+    began = time.perf_counter()
+    call(*arguments)
+    return (time.perf_counter() - began) * 1000
+
+
+def report(name: str, ours: list[float], other: str, theirs: list[float], goal: float | None = None) -> None:
+    ratios = [one / two for one, two in zip(ours, theirs, strict=True)]
+    verdict = f" ({at_most(statistics.median(ratios), goal)})" if goal else ""
+    print(f"{name}: {spread(ours, '.1f')} ms, {spread(ratios, '.2f')}x of {other}, {statistics.median(theirs):.1f} ms{verdict}", flush=True)
+
+
+def five(bench: Bench) -> None:
+    with bench.served("social") as served, bench.clickhouse() as rival:
+        if not rival.has("social"):
+            (file := bench.home / "social.jsonl").write_bytes(b"".join(batches := list(events.social(SMALL))))
+            fill(served, "social", batches)
+            rival.ask(SOCIAL_TABLE)
+            rival.ask(f"INSERT INTO social FROM INFILE '{file}' SETTINGS date_time_input_format = 'best_effort' FORMAT JSONEachRow")
+            rival.ask("OPTIMIZE TABLE social FINAL")
+            file.unlink()
+        served.wait_until_idle()
+        sums, seconds = {"ours": [0.0] * bench.rounds, "theirs": [0.0] * bench.rounds}, {served.pid: 0.0, rival.process.pid: 0.0}
+        for name, sql in FIVE.items():
+            # The two write times in other ways.
+            ours, theirs = ([[cell for cell in row if not cell.startswith("2026-")] for row in found] for found in (rows(served, sql), csv.reader(rival.ask(sql).splitlines())))
+            assert ours == theirs, (ours, theirs)
+            began = {pid: processor_seconds(pid) for pid in seconds}
+            measures = {"ours": functools.partial(milliseconds, answer, served, sql), "theirs": functools.partial(milliseconds, rival.ask, sql)}
+            times = in_turns(bench.rounds, dict(measures))
+            seconds = {pid: so_far + processor_seconds(pid) - began[pid] for pid, so_far in seconds.items()}
+            report(f"  {name}", times["ours"], "ClickHouse", times["theirs"])
+            sums = {who: [one + other for one, other in zip(sums[who], times[who], strict=True)] for who in sums}
+        report("five queries over a million nested events", sums["ours"], "ClickHouse", sums["theirs"], 1.0)
+        print(f"  processor time: {seconds[served.pid] / seconds[rival.process.pid]:.2f}x of ClickHouse", flush=True)
+
+
+def newest(bench: Bench, large: int) -> None:
+    sizes = {"small": SMALL, "large": large}
+    with bench.served("flat") as served:
+        for table, size in sizes.items():
+            fill(served, table, events.flat(size))
+        latest = {table: f"SELECT * FROM {table} ORDER BY _record DESC LIMIT 100" for table in sizes}
+        minute = {table: f"SELECT count(*) FROM {table} WHERE time >= '{events.moment(size // BATCH - 60)}'" for table, size in sizes.items()}
+        for table, size in sizes.items():
+            assert rows(served, latest[table].replace("*", "_record")) == [[str(size - back)] for back in range(100)]
+            assert rows(served, minute[table]) == [[str(60 * BATCH)]]
+        for name, queries in {"the newest 100 rows": latest, "a count over the last minute": minute}.items():
+            times = in_turns(bench.rounds, {table: functools.partial(milliseconds, answer, served, sql) for table, sql in queries.items()})
+            report(f"{name} of {large:,}", times["large"], "a million", times["small"], 1.5)
+            print(f"  {at_most(statistics.median(times['large']), 20)} ms", flush=True)
+
+
+def trace(bench: Bench, count: int) -> None:
+    with bench.served("traces") as served, bench.clickhouse() as rival:
+        fill(served, "otel_traces", events.traces(count))
+        [[count_text]] = rows(served, "SELECT count(*) FROM otel_traces")
+        count = int(count_text)
+        if not rival.has("otel_traces"):
+            rival.ask(SPANS_TABLE)
+            for first in range(0, count, SMALL):
+                part = f"SELECT {SPAN_COLUMNS} FROM otel_traces WHERE _record > {first} AND _record <= {first + SMALL}"
+                (file := bench.home / "spans.parquet").write_bytes(answer(served, part, "application/vnd.apache.parquet"))
+                rival.ask(f"INSERT INTO otel_traces FROM INFILE '{file}' FORMAT Parquet")
+        rival.wait_until_idle()
+        # Each search is for another trace, so that no cache of results helps.
+        places = random.Random(1).sample(range(1, count + 1), bench.rounds + 1)
+        ids = [rows(served, f"SELECT trace_id FROM otel_traces WHERE _record = {place}")[0][0] for place in places]
+
+        def searching(find: Callable[[str], list[object]]) -> Callable[[], float]:
+            left = iter(ids)
+
+            def search() -> None:
+                assert len(find(f"SELECT {SPAN_COLUMNS} FROM otel_traces WHERE trace_id = '{next(left)}' ORDER BY time")) == 4
+
+            return lambda: milliseconds(search)
+
+        times = in_turns(bench.rounds, {"ours": searching(lambda sql: list(rows(served, sql))), "theirs": searching(lambda sql: list(rival.ask(sql).splitlines()))})
+        report(f"one trace among {count:,} spans", times["ours"], "ClickHouse with a Bloom filter", times["theirs"], 1.0)
+
+
+def freshness(binary: str) -> None:
+    batches = list(events.flat(SMALL))
+    with daemon(binary) as served, contextlib.closing(served.again()) as asking:
+        served.send(batches[:1])
+
+        def seen_at(record: int) -> float:
+            while not rows(asking, f"SELECT id FROM t0 WHERE _record = {record}"):
+                pass
+            return time.monotonic()
+
+        seen_at(1)
+        times = times_to_row(served, batches, seen_at)
+    p99 = statistics.quantiles(times, n=100)[98]
+    print(f"append to row at {RECORDS_A_SECOND:,} records a second: {statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99; {at_most(p99, 20)})", flush=True)
+
+
+def main() -> None:
+    cases = ["five", "newest", "trace", "freshness"]
+    parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
+    parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--rounds", type=int, default=21)
+    parser.add_argument("--only", nargs="+", choices=cases, default=cases, help="leave the other parts out")
+    parser.add_argument("--rows", type=int, default=100 * SMALL, help="the size of the large table")
+    parser.add_argument("--spans", type=int, default=50 * SMALL, help="how many spans are searched")
+    parser.add_argument("--home", type=pathlib.Path, metavar="DIR", help="keep the tables here, and use them again in the next run")
+    given = parser.parse_args()
+    stay_on_this_machine()
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
+        bench = Bench(given.loghold, given.home or pathlib.Path(home), given.rounds)
+        bench.home.mkdir(exist_ok=True)
+        parts: dict[str, Callable[[], None]] = {
+            "five": lambda: five(bench),
+            "newest": lambda: newest(bench, given.rows),
+            "trace": lambda: trace(bench, given.spans),
+            "freshness": lambda: freshness(given.loghold),
+        }
+        for case in given.only:
+            parts[case]()
+
+
+if __name__ == "__main__":
+    main()
