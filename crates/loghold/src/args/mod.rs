@@ -245,7 +245,7 @@ pub(crate) enum DebugCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArguments {
-    /// Use these records: JSON Lines with `kind`, and the block in `number` or `block_number`
+    /// Use these records: JSON Lines with `kind`, and a rising `number` or `block_number`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) input: Option<PathBuf>,
     /// Generate N chunks, 2 to 1000

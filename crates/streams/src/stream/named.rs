@@ -288,9 +288,10 @@ impl PlanSource for Named {
 
     fn report(&self, event: Event<'_>) {
         let stream = self.name.as_str();
+        let is_closing = matches!(event, Event::Failed(error, _) | Event::UpkeepFailed(error) if matches!(error, sealer::Error::Log(rtrans::Error::Closed)));
         match event {
-            // Its condition says more.
-            _ if self.deaths.pause().is_some() => {}
+            // The daemon stops, or the stream's condition says more.
+            _ if is_closing || self.deaths.pause().is_some() => {}
             Event::Sealed(chunk, _) => {
                 tracing::debug!(stream, last = chunk.last_transid, "records were sealed");
             }

@@ -85,7 +85,8 @@ async fn pass_on(
     {
         request.headers_mut().insert(FORWARDED_FOR, client);
     }
-    let gone =
-        |_| Problem::new("busy", "the owner has gone away before it answered, and a change may still appear");
+    let only_reads = request.method().is_safe() || request.uri().path() == "/v1/query";
+    let effect = if only_reads { "" } else { ", and a change may still appear" };
+    let gone = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
     Ok(line.send(request).await.map_err(gone)?.map(Body::new))
 }

@@ -17,18 +17,16 @@ const IN_STEP: &str = "min.insync.replicas";
 const TIME_TYPE: &str = "message.timestamp.type";
 
 /// These only say how a broker stores records, or how long it has to leave them alone. Any value is true of a stream.
-const HARMLESS: [&str; 15] = [
-    "compression.type",
+const HARMLESS_WORDS: [&str; 4] =
+    ["compression.type", "message.downconversion.enable", "message.format.version", "preallocate"];
+const HARMLESS_NUMBERS: [&str; 11] = [
     "delete.retention.ms",
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
     "index.interval.bytes",
-    "message.downconversion.enable",
-    "message.format.version",
     "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
-    "preallocate",
     "segment.bytes",
     "segment.index.bytes",
     "segment.jitter.ms",
@@ -178,7 +176,9 @@ impl<'w> Wishes<'w> {
             (IN_STEP, None | Some("1"))
             | (TIME_TYPE, None | Some("CreateTime"))
             | ("unclean.leader.election.enable", None | Some("false" | "true")) => {}
-            _ if HARMLESS.contains(&name) => {}
+            _ if HARMLESS_WORDS.contains(&name) => {}
+            _ if HARMLESS_NUMBERS.contains(&name)
+                && value.is_none_or(|text| text.trim().parse().is_ok_and(|number: f64| number >= 0.0)) => {}
             _ => return Err(wrong()),
         }
         Ok(())
