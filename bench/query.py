@@ -129,7 +129,7 @@ def newest(bench: Bench, large: int) -> None:
         for name, queries in {"the newest 100 rows": latest, "a count over the last minute": minute}.items():
             times = in_turns(bench.rounds, {table: functools.partial(milliseconds, answer, served, sql) for table, sql in queries.items()})
             report(f"{name} of {large:,}", times["large"], "a million", times["small"], 1.5)
-            print(f"  {at_most(statistics.median(times['large']), 20)} ms", flush=True)
+            print(f"  in milliseconds, {at_most(statistics.median(times['large']), 20)}", flush=True)
 
 
 def trace(bench: Bench, count: int) -> None:

@@ -41,6 +41,13 @@ pub fn run(memory: u64) -> io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = usize::try_from(memory / BYTES_FOR_A_THREAD).unwrap_or(cores).clamp(1, cores);
     confine::this_process(memory)?;
+    // The size of the first thread's stack is in a file. Without it, DataFusion would map a new stack for each walk over a plan.
+    let planner =
+        std::thread::Builder::new().stack_size(2 * STACK_BYTES).spawn(move || answer_all(memory, threads))?;
+    planner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let ((pipes, queries), session) =

@@ -23,7 +23,7 @@ use crate::dialect::{self, Relation};
 use crate::fault::{failed, unknown, wrong};
 use crate::link::Link;
 use crate::session::Session;
-use crate::table::DaemonTable;
+use crate::table::{DaemonTable, with_views};
 
 pub(crate) async fn rows_of(
     session: &Session,
@@ -54,7 +54,7 @@ pub(crate) async fn rows_of(
     if is_sorted_within || keeps_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
-    execute_stream(state.create_physical_plan(&plan).await?, state.task_ctx())
+    execute_stream(state.create_physical_plan(&with_views(plan)?).await?, state.task_ctx())
 }
 
 /// Returns a plan, and whether it has a subquery whose order counts.

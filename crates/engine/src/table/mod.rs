@@ -8,6 +8,7 @@ mod ends;
 mod pieces;
 mod store;
 mod types;
+mod views;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ pub(crate) use crate::table::ends::EndsOnly;
 use crate::table::ends::{End, RECORD};
 pub(crate) use crate::table::pieces::Pieces;
 pub(crate) use crate::table::store::{STORE, Store};
+pub(crate) use crate::table::views::with_views;
 
 /// A scan of more columns gets bounds only for those of its conditions, and for the two that rows are usually sorted by.
 const FEW_COLUMNS: usize = 8;

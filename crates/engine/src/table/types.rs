@@ -23,8 +23,7 @@ fn data_type(of: &Value) -> Option<DataType> {
         "boolean" => DataType::Boolean,
         "long" => DataType::Int64,
         "double" => DataType::Float64,
-        // A view points into a page or its dictionary, so no text is copied.
-        "string" => DataType::Utf8View,
+        "string" => DataType::Utf8,
         "binary" => DataType::Binary,
         "date" => DataType::Date32,
         "timestamp" => DataType::Timestamp(TimeUnit::Microsecond, None),

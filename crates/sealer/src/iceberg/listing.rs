@@ -35,7 +35,9 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let listed = |chunk: &Manifest| {
             let entry = chunk.files.get(&file).filter(|entry| entry.rows > 0)?;
-            let known = self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or_default();
+            let of_manifest = self.shape().map(|_| range_of_records(chunk));
+            let known =
+                self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or(of_manifest.as_slice());
             Some(TableFile {
                 name: chunk.object_name(&file),
                 chunk: chunk.chunk.clone(),
@@ -46,4 +48,10 @@ impl Dataset {
         };
         self.manifests().filter_map(listed).collect()
     }
+}
+
+/// Unsealed rows have no ranges, but their manifest has that of `_record`, which has the field id 1.
+fn range_of_records(chunk: &Manifest) -> ColumnRange {
+    let [least, greatest] = [chunk.first_transid, chunk.last_transid].map(|id| id.to_le_bytes().into());
+    ColumnRange { column: 1, least, greatest, nulls: 0 }
 }

@@ -34,10 +34,9 @@ pub(super) fn upload(
     for range in std::mem::take(&mut capture.ranges) {
         let (start, end) = (range.bytes.start, range.bytes.end);
         if end - start >= ALONE_BYTES_MIN {
-            // Several short puts at a time end sooner than a long one.
-            let len = (end - start)
-                .div_ceil(shared.shelf.large.max(1) as u64)
-                .clamp(ALONE_BYTES_MIN, ALONE_BYTES_MAX);
+            // Several short puts at a time end sooner than a long one. A short rest would take a turn of its own.
+            let puts = ((end - start) / ALONE_BYTES_MIN).min(shared.shelf.large.max(1) as u64);
+            let len = (end - start).div_ceil(puts).min(ALONE_BYTES_MAX);
             let starts = (start..end).step_by(usize::try_from(len).unwrap_or(usize::MAX));
             alone.extend(starts.map(|at| Wanted { bytes: at..end.min(at + len), ..range.clone() }));
             continue;
