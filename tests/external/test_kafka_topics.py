@@ -192,7 +192,8 @@ def test_a_compacted_topic_gets_its_records_back_from_the_table(idle: Daemon, mi
     (idle.place / "store").mkdir()
 
     def add(numbers: range) -> None:
-        send("t", *({"key": f"k{n}", "value": None if n == 4 else b"\xff" * n if n % 2 else json.dumps({"n": n}, separators=(",", ":")), "partition": n % 3} for n in numbers))
+        values = {n: None if n == 4 else b"\xff" * n if n % 2 else b'{"n":%d}' % n for n in numbers}
+        send("t", *({"key": f"k{n}", "value": value, "partition": n % 3} for n, value in values.items()))
         sealed(idle)
 
     def everything(count: int) -> list[tuple[int, int, bytes, bytes | None, object]]:
@@ -220,6 +221,7 @@ def test_a_compacted_topic_gets_its_records_back_from_the_table(idle: Daemon, mi
     assert everything(len(expected)) == expected
     add(range(12, 15))
     assert [record[:3] for record in everything(len(expected) + 3) if record not in expected] == [(n % 3, 4, b"k%d" % n) for n in range(12, 15)]
+    assert "whose commits were lost" in (idle.place / "serve.log").read_text()
     assert ("would restore less than their state" in (idle.place / "serve.log").read_text()) == ("erasure" in mishap)
 
 

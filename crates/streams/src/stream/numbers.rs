@@ -235,6 +235,10 @@ impl Stream {
                     let what = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
                     tracing::warn!(stream = named.name, "{what}");
                 }
+                if new.is_refilled() {
+                    let what = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
+                    tracing::warn!(stream = named.name, "{what}");
+                }
                 new.finish(&old)?;
                 old.close()?;
                 dir.begin_joining(&named.table, &erasures)
