@@ -119,6 +119,7 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
         ("SELECT items[1].qti FROM orders", 400, [1, 17], "did you mean qty?"),
         ("SELECT * FROM ordrs", 404, [1, 15], "did you mean orders?"),
         ("SELECT coutn(*) FROM orders", 400, [1, 8], "did you mean count?"),
+        ("SELECT total, count(*) FROM orders", 400, [1, 8], "add GROUP BY ALL"),
         ("SELECT sum(customer.city) FROM orders", 400, [1, 8], "convert the value first, as in TRY_CAST(x AS DOUBLE)"),
         ("SELECT * FROM orders WHERE", 400, [1, 27], None),
         ("SELECT 'open", 400, [1, 8], None),

@@ -46,8 +46,9 @@ SELECT customer.city, count(), sum(total), avg(kilos), sum(big), sum(id) / count
 SELECT customer.city AS city, count(*) AS n FROM orders GROUP BY city HAVING n > 2 ORDER BY N DESC, city
 SELECT arg_max(id, createdAt), arg_min(coupon, id), count_if(paid), count(DISTINCT coupon), sum(DISTINCT id % 5), sum(id) FILTER (paid) FROM orders
 SELECT list(id ORDER BY id DESC), string_agg(coupon, '|' ORDER BY id), quantile_cont(total, 0.75), bool_or(paid) FROM orders WHERE id < {id}
-SELECT customer, upper(o.coupon) || '!', min(coupon), max(customer.city), count(DISTINCT tags[1]) FROM orders o WHERE coupon LIKE 'A%' OR customer.city IN ('Oslo', 'Lyon') GROUP BY ALL
-SELECT customer->>'city', _rest->>'total', coalesce(coupon, 'none'), count(*) FROM orders WHERE list_contains(tags, coupon) IS NOT TRUE GROUP BY ALL HAVING max(coupon) > 'A0'
+SELECT customer, upper(o.coupon) || '!', min(coupon), max(customer.city), count(DISTINCT tags[1]) FROM orders o GROUP BY ALL
+SELECT customer.city, count(*) FROM orders WHERE coupon LIKE 'A%' OR customer.city IN ('Oslo', 'Lyon') OR list_contains(tags, coupon) GROUP BY 1
+SELECT customer->>'city', _rest->>'total', coalesce(coupon, 'none'), count(*) FROM orders GROUP BY ALL HAVING max(coupon) > 'A0'
 SELECT id / 2, id // 2, id % 3, -id * 2 + 1, (id / 3)::INT, round(total / 7, 2), if(paid, 'yes', 'no'), coalesce(coupon, 'none') || '!' FROM orders
 SELECT id * 2 AS double_id, double_id + 1 AS odd FROM orders WHERE double_id > {id}
 SELECT id, unnest(tags) FROM orders

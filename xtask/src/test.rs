@@ -144,6 +144,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
     run(&["-m", "ruff", "check", "--no-cache", "--quiet"])?;
     let typed = [
         "bench/streams.py",
+        "bench/query.py",
         "bench/serve.py",
         "bench/operators.py",
         "bench/growth.py",

@@ -97,6 +97,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
                 ..Fault::new(Cause::Query, format!("there is no function {name}"))
             }
         }
+        other if let Some(fault) = of_ungrouped(&other.message(), sql) => fault,
         other if let Some(fault) = of_misfit(&other.message(), sql) => fault,
         DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
             Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
@@ -136,6 +137,14 @@ fn of_misfit(message: &str, sql: &str) -> Option<Fault> {
         place: place_of(name, sql),
         ..fault.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
     })
+}
+
+/// Shortens the error for a column beside an aggregate, which speaks of wildcards where there are none.
+fn of_ungrouped(message: &str, sql: &str) -> Option<Fault> {
+    let column = message.split_once("must appear in the GROUP BY clause")?.0.rsplit('"').nth(1)?;
+    let name = column.rsplit('.').next()?;
+    let fault = Fault::new(Cause::Query, format!("{name} is neither in GROUP BY nor within an aggregate"));
+    Some(Fault { place: place_of(name, sql), ..fault.hint("add GROUP BY ALL") })
 }
 
 /// Arrow panics when it gets no memory.

@@ -14,7 +14,7 @@ use crate::dialect;
 use crate::link::Link;
 use crate::table::{EndsOnly, Pieces, STORE, Store};
 
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 8] = [
     // `dialect` spells each name as its table does.
     ("sql_parser.enable_ident_normalization", "false"),
     ("sql_parser.collect_spans", "true"),
@@ -22,7 +22,6 @@ const SETTINGS: [(&str, &str); 9] = [
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
     ("execution.parquet.reorder_filters", "true"),
-    ("execution.parquet.metadata_size_hint", "65536"),
     // The defaults of these two are made for far more memory.
     ("execution.sort_spill_reservation_bytes", "1048576"),
     ("execution.sort_pushdown_buffer_capacity", "16777216"),

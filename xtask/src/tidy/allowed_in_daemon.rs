@@ -12,6 +12,16 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed { file: "crates/engine-rows/src/json.rs", kinds: &[Locks], reason: "options that are made once" },
     Allowed {
+        file: "crates/engine/src/lib.rs",
+        kinds: &[Spawns],
+        reason: "plans are made on a stack of known size",
+    },
+    Allowed {
+        file: "crates/engine/src/table/pieces.rs",
+        kinds: &[Locks],
+        reason: "all tasks share the bytes that were read last",
+    },
+    Allowed {
         file: "crates/engine/src/link.rs",
         kinds: &[Locks, Spawns],
         reason: "a thread reads the pipe, and the tasks of a query share the other one",

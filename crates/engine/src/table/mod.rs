@@ -5,6 +5,7 @@
 
 mod bounds;
 mod ends;
+mod indexed;
 mod pieces;
 mod store;
 mod types;
@@ -16,9 +17,9 @@ use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, internal_datafusion_err};
-use datafusion::datasource::file_format::FileFormat;
-use datafusion::datasource::file_format::parquet::ParquetFormat;
+use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
@@ -31,12 +32,16 @@ use crate::link::Link;
 use crate::table::bounds::{possible, statistics, with_bounds};
 pub(crate) use crate::table::ends::EndsOnly;
 use crate::table::ends::{End, RECORD};
+use crate::table::indexed::Indexed;
 pub(crate) use crate::table::pieces::Pieces;
 pub(crate) use crate::table::store::{STORE, Store};
 pub(crate) use crate::table::views::with_views;
 
 /// A scan of more columns gets bounds only for those of its conditions, and for the two that rows are usually sorted by.
 const FEW_COLUMNS: usize = 8;
+
+/// How much of a file is read first to find its footer.
+const END_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub(crate) struct DaemonTable {
@@ -99,7 +104,7 @@ impl TableProvider for DaemonTable {
         });
         let ask = Ask::Files(self.number, bounded.map(|(_, id)| *id).collect());
         let mut files: Vec<File> = self.link.ask_for(ask).await.map_err(failed)?;
-        let mut source = ParquetSource::new(Arc::clone(&schema));
+        let mut source = source_of(&schema, state, !filters.is_empty() || self.end.is_some())?;
         if let Some(condition) = self.end.and_then(|end| end.narrow(&mut files)) {
             source = source.with_predicate(
                 state.create_physical_expr(condition, &DFSchema::try_from(Arc::clone(&schema))?)?,
@@ -129,7 +134,20 @@ impl TableProvider for DaemonTable {
             .with_preserve_order(state.config().target_partitions() == 1)
             .with_statistics(statistics(rows, &schema))
             .with_limit(limit);
-        let format = ParquetFormat::new().with_options(state.default_table_options().parquet);
-        format.create_physical_plan(state, scan.build()).await
+        Ok(DataSourceExec::from_data_source(scan.build()))
     }
+}
+
+fn source_of(schema: &SchemaRef, state: &dyn Session, has_condition: bool) -> Result<ParquetSource> {
+    let (runtime, options) = (state.runtime_env(), state.default_table_options().parquet);
+    let store = runtime.object_store(ObjectStoreUrl::parse(STORE)?)?;
+    let readers = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
+    let source = ParquetSource::new(Arc::clone(schema))
+        .with_table_parquet_options(options)
+        .with_metadata_size_hint(END_BYTES);
+    Ok(source.with_parquet_file_reader_factory(if has_condition {
+        Arc::new(Indexed(readers))
+    } else {
+        Arc::new(readers)
+    }))
 }
