@@ -104,7 +104,8 @@ def five(bench: Bench) -> None:
         sums, seconds = {"ours": [0.0] * bench.rounds, "theirs": [0.0] * bench.rounds}, {served.pid: 0.0, rival.process.pid: 0.0}
         for name, sql in FIVE.items():
             # The two write times in other ways.
-            ours, theirs = ([[cell for cell in row if not cell.startswith("2026-")] for row in found] for found in (rows(served, sql), csv.reader(rival.ask(sql).splitlines())))
+            both = rows(served, sql), list(csv.reader(rival.ask(sql).splitlines()))
+            ours, theirs = ([[cell for cell in row if not cell.startswith("2026-")] for row in found] for found in both)
             assert ours == theirs, (ours, theirs)
             began = {pid: processor_seconds(pid) for pid in seconds}
             measures = {"ours": functools.partial(milliseconds, answer, served, sql), "theirs": functools.partial(milliseconds, rival.ask, sql)}
@@ -156,7 +157,8 @@ def trace(bench: Bench, count: int) -> None:
 
             return lambda: milliseconds(search)
 
-        times = in_turns(bench.rounds, {"ours": searching(lambda sql: list(rows(served, sql))), "theirs": searching(lambda sql: list(rival.ask(sql).splitlines()))})
+        ours, theirs = searching(lambda sql: list(rows(served, sql))), searching(lambda sql: list(rival.ask(sql).splitlines()))
+        times = in_turns(bench.rounds, {"ours": ours, "theirs": theirs})
         report(f"one trace among {count:,} spans", times["ours"], "ClickHouse with a Bloom filter", times["theirs"], 1.0)
 
 
@@ -173,7 +175,8 @@ def freshness(binary: str) -> None:
         seen_at(1)
         times = times_to_row(served, batches, seen_at)
     p99 = statistics.quantiles(times, n=100)[98]
-    print(f"append to row at {RECORDS_A_SECOND:,} records a second: {statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99; {at_most(p99, 20)})", flush=True)
+    took = f"{statistics.median(times):.0f} ms (p50), {p99:.0f} ms (p99; {at_most(p99, 20)})"
+    print(f"append to row at {RECORDS_A_SECOND:,} records a second: {took}", flush=True)
 
 
 def main() -> None:

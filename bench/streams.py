@@ -151,7 +151,8 @@ def beside_one_stream(name: str, binary: str, work: Work, other: Callable[[], fl
     seconds = in_turns(rounds, {"one": lambda: loghold(binary, work, []), "other": other})
     ratios = [other / one for other, one in zip(seconds["other"], seconds["one"], strict=True)]
     print(f"{name}: {spread(seconds['other'], '.2f')} s of processor time")
-    print(f"  {spread(ratios, '.2f')}x of one stream in a directory, {spread(seconds['one'], '.2f')} s ({at_most(statistics.median(ratios), goal)})", flush=True)
+    verdict = at_most(statistics.median(ratios), goal)
+    print(f"  {spread(ratios, '.2f')}x of one stream in a directory, {spread(seconds['one'], '.2f')} s ({verdict})", flush=True)
 
 
 def many(binary: str, work: Work, rounds: int) -> None:
@@ -163,7 +164,11 @@ def bucket(binary: str, work: Work, rounds: int) -> None:
     """The store is on MinIO, so the journal copies the log there. The time of MinIO does not count."""
     with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, minio(pathlib.Path(home)) as port:
         stores = (f"s3://lake/round-{number}" for number in itertools.count())
-        beside_one_stream("the flat events in a bucket", binary, work, lambda: loghold(binary, work, [], "--store", next(stores), variables=variables_for(port)), rounds, 1.3)
+
+        def seconds() -> float:
+            return loghold(binary, work, [], "--store", next(stores), variables=variables_for(port))
+
+        beside_one_stream("the flat events in a bucket", binary, work, seconds, rounds, 1.3)
 
 
 def telemetry(binary: str, rounds: int) -> None:
