@@ -203,6 +203,11 @@ def test_a_worker_answers_for_what_others_have(fleet):
             serving.running.kill()
 
 
+def downloads_in(requests):
+    """Leaves out the last chunk, because each worker also reads its footer for the columns of the table."""
+    return [path for method, path in requests if method == "GET" and path.endswith("/records.parquet") and f"/chunks/{BLOCKS - 10}-" not in path]
+
+
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_what_a_worker_fetches_comes_from_others(fleet, request):
     moto, served = request.getfixturevalue("moto"), []
@@ -214,14 +219,14 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
         until(lambda: name in fleet.status(), "it has joined")
 
     def files_fetched():
-        return sum(method == "GET" and path.endswith("/records.parquet") for method, path in moto.requests)
+        return len(downloads_in(moto.requests))
 
     try:
         join("a")
         fleet.run("plan", "--copies", "1")
         until(lambda: min(fleet.copies("a")) == 1, "it has all")
         before = files_fetched()
-        assert before >= BLOCKS // 10
+        assert before >= BLOCKS // 10 - 1
         join("b")
         damaged = next((fleet.place / "a").glob("dataset_id=*/first_block=50/**/records.parquet"))
         damaged.write_bytes(bytes(damaged.stat().st_size))
@@ -326,8 +331,8 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
         before = len(moto.requests)
         fleet.planners.append(fleet.plain.start("fleet", "run", "--fleet", fleet.url, "--copies", "2", "--every", "13s"))
         until(lambda: min(fleet.copies("abc")) == 2, "all is in place", 90)
-        fetched = [path for method, path in moto.requests[before:] if method == "GET" and path.endswith("/records.parquet")]
-        assert len(fetched) == len(set(fetched)) == BLOCKS // 10, len(fetched)
+        fetched = downloads_in(moto.requests[before:])
+        assert len(fetched) == len(set(fetched)) == BLOCKS // 10 - 1, len(fetched)
     finally:
         for serving in served:
             serving.running.kill()
