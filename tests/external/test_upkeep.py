@@ -87,8 +87,8 @@ def test_the_first_query_after_a_start_is_pruned(idle: Daemon) -> None:
     idle.kill()
     idle.serve()
     command = [sys.executable, "-c", PLANNED_FILES, idle.ask("/v1/streams")["engines"], "n = 3"]
-    # The chunk from before the first epoch has no ranges.
-    assert subprocess.check_output(command, env=idle.environment, timeout=RUN_SECONDS_MAX) == b"2\n"
+    # The chunk from before the first epoch has no ranges until the daemon has read its footer, which may come first.
+    assert subprocess.check_output(command, env=idle.environment, timeout=RUN_SECONDS_MAX) in (b"2\n", b"1\n")
 
 
 def test_rows_expire_by_age_or_size_for_all_streams_or_for_one(idle: Daemon) -> None:
