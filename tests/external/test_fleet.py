@@ -204,8 +204,7 @@ def test_a_worker_answers_for_what_others_have(fleet):
 
 
 def downloads_in(requests):
-    """Leaves out the last chunk, because each worker also reads its footer for the columns of the table."""
-    return [path for method, path in requests if method == "GET" and path.endswith("/records.parquet") and f"/chunks/{BLOCKS - 10}-" not in path]
+    return [path for method, path in requests if method == "GET" and path.endswith("/records.parquet")]
 
 
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
@@ -222,17 +221,18 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
         return len(downloads_in(moto.requests))
 
     try:
+        # Each worker reads one footer from the store, for the columns of its table.
+        before = files_fetched() + BLOCKS // 10 + 1
         join("a")
         fleet.run("plan", "--copies", "1")
-        until(lambda: min(fleet.copies("a")) == 1, "it has all")
-        before = files_fetched()
-        assert before >= BLOCKS // 10 - 1
+        until(lambda: min(fleet.copies("a")) == 1 and files_fetched() >= before, "it has all")
+        assert files_fetched() == before
         join("b")
         damaged = next((fleet.place / "a").glob("dataset_id=*/first_block=50/**/records.parquet"))
         damaged.write_bytes(bytes(damaged.stat().st_size))
         fleet.run("plan", "--copies", "2")
-        until(lambda: min(fleet.copies("ab")) == 2, "both have all")
-        assert files_fetched() == before + 1, "only what was damaged there comes from the store"
+        until(lambda: min(fleet.copies("ab")) == 2 and files_fetched() >= before + 2, "both have all")
+        assert files_fetched() == before + 2, "only a footer and what was damaged there come from the store"
         [whole] = until(lambda: list((fleet.place / "b").glob("dataset_id=*/first_block=50/**/records.parquet")), "it is there")
         assert whole.read_bytes().startswith(b"PAR1")
     finally:
@@ -331,8 +331,11 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
         before = len(moto.requests)
         fleet.planners.append(fleet.plain.start("fleet", "run", "--fleet", fleet.url, "--copies", "2", "--every", "13s"))
         until(lambda: min(fleet.copies("abc")) == 2, "all is in place", 90)
+        # Each worker also reads the footer of the last chunk, for the columns of its table.
+        until(lambda: len(downloads_in(moto.requests[before:])) >= BLOCKS // 10 + len(served), "all have read the footer")
         fetched = downloads_in(moto.requests[before:])
-        assert len(fetched) == len(set(fetched)) == BLOCKS // 10 - 1, len(fetched)
+        assert len(fetched) - len(served) == len(set(fetched)) == BLOCKS // 10, len(fetched)
+        assert sum(f"/chunks/{BLOCKS - 10}-" in path for path in fetched) == 1 + len(served)
     finally:
         for serving in served:
             serving.running.kill()

@@ -86,9 +86,9 @@ def test_the_first_query_after_a_start_is_pruned(idle: Daemon) -> None:
     seal_each(idle, "a", *({"n": number} for number in range(1, 6)))
     idle.kill()
     idle.serve()
-    command = [sys.executable, "-c", PLANNED_FILES, idle.ask("/v1/streams")["engines"], "n = 3"]
-    # The chunk from before the first epoch has no ranges until the daemon has read its footer, which may come first.
-    assert subprocess.check_output(command, env=idle.environment, timeout=RUN_SECONDS_MAX) in (b"2\n", b"1\n")
+    command = [sys.executable, "-c", PLANNED_FILES, idle.ask("/v1/streams")["engines"], "n = 0 or n = 3"]
+    # The chunk from before the first epoch counts whether or not its footer was read in time, because it has the 0.
+    assert subprocess.check_output(command, env=idle.environment, timeout=RUN_SECONDS_MAX) == b"2\n"
 
 
 def test_rows_expire_by_age_or_size_for_all_streams_or_for_one(idle: Daemon) -> None:
