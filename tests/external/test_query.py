@@ -283,6 +283,30 @@ def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:
     assert [row["_record"] for row in rows("SELECT _record FROM my_people")] == [1, 3, 4, 6, 7, 9]
 
 
+def test_queries_leave_one_core_free_for_as_long_as_records_arrive(daemon: Daemon) -> None:
+    allowed = frozenset(os.sched_getaffinity(0))
+    if len(allowed) < 2:
+        pytest.skip("it needs two cores")
+
+    def narrowed() -> list[frozenset[int]]:
+        """Returns the cores of those threads of the engines that do not have all."""
+        threads = [int(thread) for engine in engines(daemon) for thread in os.listdir(f"/proc/{engine}/task")]
+        return [cores for thread in threads if (cores := frozenset(os.sched_getaffinity(thread))) != allowed]
+
+    def append_until_narrowed(threads: int) -> None:
+        until(lambda: daemon.post("t", b'{"n":1}') and len(narrowed()) >= threads, "fewer cores")
+
+    # Each engine has a thread that plans, and one at least that calculates.
+    running = [send(ENDLESS), send(ENDLESS)]
+    append_until_narrowed(4)
+    assert len(set(narrowed())) == 1
+    until(lambda: not narrowed(), "all cores")
+    assert len(engines(daemon)) == 2
+    append_until_narrowed(4)
+    for query in running:
+        query.close()
+
+
 @pytest.mark.prove(part="timers")
 def test_appends_keep_their_pace_beside_queries_that_exhaust_memory_and_time(idle: Daemon) -> None:
     idle.serve("--query-time", "2s", "--query-memory", "512MiB")

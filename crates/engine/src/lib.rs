@@ -4,6 +4,7 @@
 //! | module | job |
 //! |---|---|
 //! | `confine` | gives up files, sockets and memory |
+//! | `threads` | gives up a core when the daemon asks for it |
 //! | `link` | the pipes to the daemon, from which all tables and bytes come |
 //! | `table/` | those tables as `DataFusion` reads them |
 //! | `dialect/` | turns SQL as people write it for `DuckDB` into SQL that `DataFusion` knows |
@@ -18,9 +19,11 @@ mod link;
 mod plan;
 mod session;
 mod table;
+mod threads;
 
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use engine_rows::Writer;
 use futures_util::{FutureExt, TryStreamExt};
@@ -28,6 +31,7 @@ use query_wire::Query;
 
 use crate::link::{Link, Pipes};
 use crate::session::Session;
+use crate::threads::Threads;
 
 /// Each thread's stack counts as memory of the process, and each one reads a file of its own.
 const BYTES_FOR_A_THREAD: u64 = 128 << 20;
@@ -48,10 +52,13 @@ pub fn run(memory: u64) -> io::Result<()> {
 }
 
 fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let (all, mut builder) = (Arc::new(Threads::new()), tokio::runtime::Builder::new_multi_thread());
+    all.add_this_one();
+    let (starting, stopping) = (Arc::clone(&all), Arc::clone(&all));
+    builder.on_thread_start(move || starting.add_this_one()).on_thread_stop(move || stopping.remove_this_one());
     let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let ((pipes, queries), session) =
-        (Pipes::open()?, Session::new(memory, threads).map_err(io::Error::other)?);
+        (Pipes::open(all)?, Session::new(memory, threads).map_err(io::Error::other)?);
     for query in queries {
         let link = pipes.link();
         let answered = runtime.block_on(AssertUnwindSafe(answer(&session, &query, &link)).catch_unwind());

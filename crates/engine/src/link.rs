@@ -10,6 +10,8 @@ use query_wire::{Ask, Cause, Fault, FromEngine, Lengths, PIECE_BYTES_MAX, Query,
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use crate::threads::Threads;
+
 /// The last number that was given to a question, and the questions without a reply.
 type Asked = Mutex<(u64, HashMap<u64, oneshot::Sender<Result<Bytes, Fault>>>)>;
 
@@ -29,11 +31,11 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Pipes {
-    pub(crate) fn open() -> io::Result<(Pipes, Receiver<Query>)> {
+    pub(crate) fn open(threads: Arc<Threads>) -> io::Result<(Pipes, Receiver<Query>)> {
         let (asked, (sender, queries)) = (Arc::<Asked>::default(), sync_channel(1));
         let own = Arc::clone(&asked);
         std::thread::Builder::new().stack_size(256 << 10).spawn(move || {
-            while listen(&own, &sender).is_ok() {}
+            while listen(&own, &sender, &threads).is_ok() {}
             // The daemon is gone, and a query must not run on without it.
             std::process::exit(0)
         })?;
@@ -45,7 +47,7 @@ impl Pipes {
     }
 }
 
-fn listen(asked: &Asked, queries: &SyncSender<Query>) -> io::Result<()> {
+fn listen(asked: &Asked, queries: &SyncSender<Query>, threads: &Threads) -> io::Result<()> {
     let (mut input, mut start) = (io::stdin().lock(), [0; 8]);
     input.read_exact(&mut start)?;
     let Lengths(message, bytes) = start.into();
@@ -53,7 +55,14 @@ fn listen(asked: &Asked, queries: &SyncSender<Query>) -> io::Result<()> {
     input.read_exact(&mut message)?;
     input.read_exact(&mut bytes)?;
     match serde_json::from_slice(&message)? {
-        ToEngine::Query(query) => queries.send(query).map_err(io::Error::other),
+        ToEngine::Query(query) => {
+            threads.keep_to(None);
+            queries.send(query).map_err(io::Error::other)
+        }
+        ToEngine::Cores(numbers) => {
+            threads.keep_to(numbers.as_ref());
+            Ok(())
+        }
         ToEngine::Reply(number, fault) => {
             let waiter = locked(asked).1.remove(&number);
             let _has_left = waiter.map(|waiter| waiter.send(fault.map_or(Ok(bytes.into()), Err)));

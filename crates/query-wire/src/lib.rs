@@ -26,6 +26,8 @@ pub enum ToEngine {
     Query(Query),
     /// Answers the [`FromEngine::Ask`] of this number. Without a fault, the frame's bytes are the answer.
     Reply(u64, Option<Fault>),
+    /// Keeps the rest of the query to the cores with these numbers, or gives it all again.
+    Cores(Option<Range<usize>>),
 }
 
 /// A message from the engine.

@@ -8,7 +8,7 @@ mod watching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::RandomState;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use budget::Budget;
@@ -69,6 +69,7 @@ struct Shared {
     /// One of them is held while a stream is made or removed: always the same for one table.
     changing: [Arc<Turn<()>>; CHANGES_MAX],
     hasher: RandomState,
+    change_count: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -140,6 +141,7 @@ impl Streams {
             state,
             changing,
             hasher,
+            change_count: AtomicU64::new(0),
         }))
     }
 
@@ -276,6 +278,7 @@ impl Streams {
 
     /// Notes that a change has added so many bytes to a stream.
     pub(crate) fn note_change(&self, stream: &Stream, bytes: usize) {
+        self.0.change_count.fetch_add(1, Ordering::Relaxed);
         self.keep_awake(stream);
         if bytes > BUFFERED_BYTES_MAX && locked(&self.0.state).awake.len() > BUFFERED_MAX {
             stream
@@ -285,6 +288,11 @@ impl Streams {
                 .flat_map(|opened| &opened.writer)
                 .for_each(rtrans::Log::free_buffers);
         }
+    }
+
+    /// Returns a number that grows with each change of a stream. It waits for nothing.
+    pub fn change_count(&self) -> u64 {
+        self.0.change_count.load(Ordering::Relaxed)
     }
 
     fn keep_awake(&self, stream: &Stream) {

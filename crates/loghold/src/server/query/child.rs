@@ -15,6 +15,7 @@ use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::server::held::holding;
+use crate::server::query::cores::Cores;
 use crate::server::query::tables::Tables;
 
 /// How many questions of an engine are answered at a time.
@@ -69,7 +70,7 @@ impl Child {
     pub(super) async fn answer(
         &mut self,
         query: Query,
-        tables: &Tables,
+        (tables, cores): (&Tables, Cores<'_>),
         pieces: &Pieces<'_>,
     ) -> Result<(), Fault> {
         let Child { input, output, errors, process } = self;
@@ -77,6 +78,7 @@ impl Child {
         let ended = tokio::select! {
             ended = converse((input, output), query, tables, pieces) => ended,
             never = listen(errors, &mut said) => never,
+            never = share(input, cores) => never,
         };
         if let Ok(end) = ended {
             return end.map_or(Ok(()), Err);
@@ -97,6 +99,13 @@ async fn listen<T>(errors: &mut Option<ChildStderr>, said: &mut Vec<u8>) -> T {
     }
     *errors = None;
     std::future::pending().await
+}
+
+/// Tells the engine which cores it has. It never ends, and may be dropped at any time, because a pipe takes so short a frame whole.
+async fn share<T>(input: &Mutex<ChildStdin>, mut cores: Cores<'_>) -> T {
+    loop {
+        let _noticed_by_reader = send(input, &ToEngine::Cores(cores.next().await), &[]).await;
+    }
 }
 
 fn cause_of_death(said: &str, signal: Option<i32>) -> Fault {

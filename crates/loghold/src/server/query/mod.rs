@@ -1,8 +1,10 @@
 //! `Queries`: lets child processes answer SQL. The daemon only gives them tables and bytes, and ends them.
 
 mod child;
+mod cores;
 mod tables;
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use crate::server::chosen::QueryLimits;
 pub(super) use crate::server::query::child::Piece;
 use crate::server::query::child::{ASKS_MAX, Child, Pieces};
+use crate::server::query::cores::Cores;
 pub(super) use crate::server::query::tables::Tables;
 
 /// How many queries may wait for their turn, and for how long.
@@ -32,6 +35,8 @@ const SHARE_BYTES: usize = (ASKS_MAX + 6) * PIECE_BYTES_MAX;
 pub(super) struct Queries {
     limits: QueryLimits,
     memory: Room,
+    /// The numbers of the cores that the engines share while streams change.
+    fewer_cores: Option<Range<usize>>,
     /// For the queries that run, and for those that run or wait.
     turns: Semaphore,
     places: Semaphore,
@@ -46,6 +51,7 @@ impl Queries {
         Arc::new(Queries {
             limits,
             memory: memory.clone(),
+            fewer_cores: cores::fewer(),
             turns,
             places,
             idle: Mutex::default(),
@@ -104,7 +110,8 @@ impl Queries {
             )
             .hint("ask for fewer rows, or give the daemon a longer --query-time")
         };
-        let end = timeout(time, child.answer(query, tables, &pieces)).await.map_err(too_long)?;
+        let cores = Cores::new(self.fewer_cores.clone(), &tables.streams);
+        let end = timeout(time, child.answer(query, (tables, cores), &pieces)).await.map_err(too_long)?;
         if child.is_ready()
             && end.as_ref().err().is_none_or(|fault| matches!(fault.cause, Cause::Query | Cause::NoTable))
         {

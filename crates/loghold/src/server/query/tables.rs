@@ -25,7 +25,7 @@ type Key = (String, String);
 
 #[derive(Debug)]
 pub(in crate::server) struct Tables {
-    streams: Streams,
+    pub(super) streams: Streams,
     catalog: Catalog,
     buckets: Files,
     rights: Arc<Rights>,
