@@ -264,6 +264,23 @@ def test_a_full_response_does_not_wait(daemon: Daemon) -> None:
         assert consumer.poll(15_000)
 
 
+def test_a_waiting_fetch_of_many_topics_gets_the_records_of_each_under_its_name(daemon: Daemon) -> None:
+    names = [f"t{number}" for number in range(8)]
+    for number, name in enumerate(names):
+        make(name, partitions=1 + number % 2)
+    with reading({}, **{"fetch.wait.max.ms": 30_000}) as consumer:
+        consumer.assign([TopicPartition(name, 0, 0) for name in names])
+        for name in names:
+            daemon.post(name, b"{}")
+        assert sorted(one.topic() for one in take(consumer, len(names))) == names
+        # From here on, each fetch names all topics, and only a change ends its wait in time.
+        for offset, name in [(1, "t5"), (1, "t0"), (2, "t5"), (1, "t6"), (1, "t3")]:
+            assert consumer.poll(0.1) is None
+            daemon.post(name, json.dumps({"in": name}).encode())
+            one = consumer.poll(20)
+            assert one and (one.topic(), one.offset(), json.loads(one.value())) == (name, offset, {"in": name})
+
+
 def test_a_stored_topic_opens_with_its_partitions_and_its_group(idle: Daemon) -> None:
     shutil.copytree(FIXTURES / "partitions-1", idle.place / "data")
     idle.serve("--keep", "all")

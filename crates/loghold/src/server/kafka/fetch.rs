@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Share;
+use futures_util::FutureExt;
 use futures_util::future::select_all;
 use kafka_wire::{Code, Fetched, Fetching, Outcome, Topics, Wanted};
 use streams::{Mark, Stream, Topic};
@@ -30,6 +31,13 @@ struct Asked {
     partitions: Vec<(i32, Wanted)>,
 }
 
+/// What a waiting request knows of one topic, so that a change of another one does not make it look again.
+struct Watched {
+    changes: Option<Receiver<()>>,
+    /// Its answers, if they have no records.
+    known: Option<Answers>,
+}
+
 fn bytes(count: i32) -> usize {
     count.try_into().unwrap_or(0)
 }
@@ -47,13 +55,14 @@ pub(super) async fn fetch(
         .map(|(name, partitions)| (Asked { stream: caller.stream_to_read(&name), partitions }, name))
         .unzip();
     let (asked, room) = (Arc::new(asked), &caller.broker.daemon.budget.answers);
-    let mut changes: Vec<_> =
-        asked.iter().filter_map(|one| Some(one.stream.as_ref().ok()?.changes())).collect();
-    let found = loop {
-        changes.iter_mut().for_each(Receiver::mark_unchanged);
+    let mut watched: Vec<_> = asked.iter().map(Watched::new).collect();
+    let read = loop {
+        watched.iter_mut().zip(asked.iter()).for_each(|(watched, one)| watched.look(one, caller));
         let filling = Filling::new(room, std::mem::take(share), bytes(bytes_max).min(RESPONSE_BYTES_MAX));
-        let (found, filling) = read_all(caller, &asked, filling).await;
-        let (written, has_failed) = (filling.written, found.iter().flatten().any(|(_, part)| part.is_err()));
+        let (found, filling) = read_all(caller, (&asked, &watched), filling).await;
+        let known = watched.iter().filter_map(|one| one.known.as_ref());
+        let has_failed = known.chain(&found).flatten().any(|(_, part)| part.is_err());
+        let written = filling.written;
         if let Some(lacking) = filling.lacks.filter(|_| written == 0) {
             drop(filling);
             // A consumer that gets no records asks again.
@@ -71,37 +80,66 @@ pub(super) async fn fetch(
             sleep_until(until.min(Instant::now() + READ_AGAIN_AFTER)).await;
         }
         tokio::select! {
-            () = any_change(&mut changes) => {}
+            () = any_change(&mut watched) => {}
             () = sleep_until(until) => {}
         }
     };
+    let mut read = read.into_iter();
+    let found = watched.into_iter().map(|one| one.known.or_else(|| read.next()).unwrap_or_default());
     names.into_iter().zip(found).collect()
 }
 
-async fn any_change(changes: &mut [Receiver<()>]) {
-    // A stream that was removed has no more changes.
-    if changes.is_empty()
-        || select_all(changes.iter_mut().map(|one| Box::pin(one.changed()))).await.0.is_err()
-    {
-        std::future::pending::<()>().await;
+async fn any_change(watched: &mut [Watched]) {
+    let changes = watched.iter_mut().enumerate().filter_map(|(place, one)| {
+        let changed = one.changes.as_mut()?.changed();
+        Some(Box::pin(changed.map(move |changed| changed.map(|()| place))))
+    });
+    let place = match Vec::from_iter(changes) {
+        none if none.is_empty() => None,
+        changes => select_all(changes).await.0.ok(),
+    };
+    match place.and_then(|place| watched.get_mut(place)) {
+        // The wait has marked this change as seen.
+        Some(changed) => changed.known = None,
+        // A stream that was removed has no more changes.
+        None => std::future::pending().await,
     }
 }
 
-/// Only topics with new records need a thread.
-async fn read_all(caller: &Caller, asked: &Arc<Vec<Asked>>, mut filling: Filling) -> (Vec<Answers>, Filling) {
-    let at_once: Vec<_> = asked.iter().map(|one| one.at_once(caller)).collect();
-    if at_once.iter().all(Option::is_some) {
-        return (at_once.into_iter().flatten().collect(), filling);
+/// Reads the topics whose answers are not known, in their order. Only they need a thread.
+async fn read_all(
+    caller: &Caller,
+    (asked, watched): (&Arc<Vec<Asked>>, &[Watched]),
+    mut filling: Filling,
+) -> (Vec<Answers>, Filling) {
+    let places: Vec<_> =
+        watched.iter().enumerate().filter(|(_, one)| one.known.is_none()).map(|(place, _)| place).collect();
+    if places.is_empty() {
+        return (Vec::new(), filling);
     }
     let asked = Arc::clone(asked);
     let read = move |caller: &Caller| {
-        let found = asked
-            .iter()
-            .zip(at_once)
-            .map(|(one, known)| known.unwrap_or_else(|| one.read(caller, &mut filling)));
+        let found = places.iter().filter_map(|place| Some(asked.get(*place)?.read(caller, &mut filling)));
         (found.collect(), filling)
     };
     caller.in_thread(read).await
+}
+
+impl Watched {
+    fn new(asked: &Asked) -> Watched {
+        Watched { changes: asked.stream.as_ref().ok().map(Stream::changes), known: None }
+    }
+
+    /// A change is marked as seen before the topic is looked at, so that a later one ends the next wait.
+    fn look(&mut self, asked: &Asked, caller: &Caller) {
+        if let Some(changes) = self.changes.as_mut().filter(|own| own.has_changed().unwrap_or(true)) {
+            changes.mark_unchanged();
+            self.known = None;
+        }
+        if self.known.is_none() {
+            self.known = asked.at_once(caller);
+        }
+    }
 }
 
 impl Asked {
