@@ -123,6 +123,10 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
         ("SELECT sum(customer.city) FROM orders", 400, [1, 8], "convert the value first, as in TRY_CAST(x AS DOUBLE)"),
         ("SELECT * FROM orders WHERE", 400, [1, 27], None),
         ("SELECT 'open", 400, [1, 8], None),
+        ('FROM orders WHERE customer.city = "totals"', 400, [1, 35], "a text has single quotes: 'totals'; or did you mean total?"),
+        ("FROM orders ORDER BY total dsc", 400, [1, 28], "did you mean DESC?"),
+        ("FROM orders LIMIT 1, 2", 400, [1, 20], "to skip rows, write LIMIT 20 OFFSET 10"),
+        ("FROM orders LIMIT 99999999999999999999", 400, [1, 13], None),
     ]:
         problem = refusal(sql, status)
         assert (problem.get("place"), problem.get("hint")) == (place, hint), (sql, problem)

@@ -11,6 +11,10 @@ use query_wire::{Cause, Fault};
 const LETTERS_MAX: usize = 600;
 const NAMES_MAX: usize = 20;
 
+/// The words by which a query goes on where it could also end.
+const LATE_WORDS: [&str; 10] =
+    ["AND", "OR", "WHERE", "GROUP", "HAVING", "ORDER", "ASC", "DESC", "LIMIT", "OFFSET"];
+
 /// A name that is not there. Its place is found when the error is reported.
 #[derive(Debug)]
 struct Unknown(Fault, String);
@@ -69,9 +73,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
             let name =
                 field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
             let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
-            let may_be_text =
-                sql.contains(&format!("\"{name}\"")) && hint.as_ref().is_none_or(|hint| !hint.ends_with('?'));
-            let hint = if may_be_text { Some(format!("a text has single quotes: '{name}'")) } else { hint };
+            let hint = with_quotes(hint, name, sql);
             let place = spanned.or_else(|| place_of(name, sql));
             Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
         }
@@ -99,6 +101,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
         }
         other if let Some(fault) = of_ungrouped(&other.message(), sql) => fault,
         other if let Some(fault) = of_misfit(&other.message(), sql) => fault,
+        other if let Some(fault) = of_count(&other.message(), sql) => fault,
         DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
             Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
                 .hint("write it as a join")
@@ -125,6 +128,24 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
     };
     fault.what = fault.what.replace("Utf8View", "VARCHAR").chars().take(LETTERS_MAX).collect();
     fault
+}
+
+/// Adds to the hint for an unknown column that it may be a text in the wrong quotes.
+fn with_quotes(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
+    let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
+    let quotes = format!("a text has single quotes: '{name}'");
+    Some(match hint.filter(|hint| hint.ends_with('?')) {
+        Some(nearest) if before.trim_end().ends_with('=') => format!("{quotes}; or {nearest}"),
+        Some(nearest) => nearest,
+        None => quotes,
+    })
+}
+
+/// Rewords the error for a count of rows. A number that is too large is read as a double, which its author did not write.
+fn of_count(message: &str, sql: &str) -> Option<Fault> {
+    let clause = message.strip_prefix("Expected ")?.split_once(" to be an integer or null")?.0;
+    let fault = Fault::new(Cause::Query, format!("{clause} takes a whole number of at most {}", i64::MAX));
+    Some(Fault { place: place_of(clause, sql), ..fault })
 }
 
 /// Shortens an error that lists every type which a function takes.
@@ -174,6 +195,17 @@ fn of_syntax(error: &ParserError, sql: &str) -> Fault {
             .map(|token| token.span.end)
     };
     let place = place.or_else(|| end().filter(|_| what.ends_with("EOF")).map(|end| (end.line, end.column)));
+    if let Some(surplus) = what.strip_prefix("Expected: end of statement, found: ") {
+        let fault = Fault::new(Cause::Query, format!("the query cannot go on with {surplus}"));
+        let hint = if surplus == "," && place_of("LIMIT", sql).is_some_and(|limit| Some(limit) < place) {
+            Some("to skip rows, write LIMIT 20 OFFSET 10".to_owned())
+        } else {
+            suggestion(surplus, LATE_WORDS.into_iter()).filter(|hint| {
+                hint.ends_with('?') && !LATE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(surplus))
+            })
+        };
+        return Fault { hint, place, ..fault };
+    }
     let what = what.replace("Expected: ", "the query should have ").replace(", found: ", " here, and has ");
     Fault { place, ..Fault::new(Cause::Query, what.replace("and has EOF", "and ends")) }
 }

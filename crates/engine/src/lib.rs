@@ -55,7 +55,9 @@ fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
     let (all, mut builder) = (Arc::new(Threads::new()), tokio::runtime::Builder::new_multi_thread());
     all.add_this_one();
     let (starting, stopping) = (Arc::clone(&all), Arc::clone(&all));
-    builder.on_thread_start(move || starting.add_this_one()).on_thread_stop(move || stopping.remove_this_one());
+    builder
+        .on_thread_start(move || starting.add_this_one())
+        .on_thread_stop(move || stopping.remove_this_one());
     let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let ((pipes, queries), session) =
         (Pipes::open(all)?, Session::new(memory, threads).map_err(io::Error::other)?);
