@@ -4,6 +4,8 @@ import contextlib
 import json
 import random
 import shutil
+import socket
+import struct
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -279,6 +281,28 @@ def test_a_waiting_fetch_of_many_topics_gets_the_records_of_each_under_its_name(
             daemon.post(name, json.dumps({"in": name}).encode())
             one = consumer.poll(20)
             assert one and (one.topic(), one.offset(), json.loads(one.value())) == (name, offset, {"in": name})
+
+
+def test_a_repeated_fetch_sees_each_acknowledged_record_and_a_removal(daemon: Daemon) -> None:
+    """A client takes an empty answer for the end of its partition. Real ones cannot be made to ask at these moments."""
+    make("t")
+    with socket.create_connection(("127.0.0.1", 9092), timeout=RUN_SECONDS_MAX) as connection, connection.makefile("rb") as answers:
+
+        def fetch(offset: int) -> tuple[int, int, bool]:
+            """Returns the code, the end of the partition, and whether there are records. It does not wait for any."""
+            request = struct.pack(">hhihiiiibih1siiqi", 1, 4, 0, -1, -1, 0, 1, 1 << 20, 0, 1, 1, b"t", 1, 0, offset, 1 << 20)
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            code, end, _, _, length = struct.unpack_from(">hqqii", answers.read(int.from_bytes(answers.read(4))), 23)
+            return code, end, length > 0
+
+        for offset in range(20):
+            assert fetch(offset) == fetch(offset) == (0, offset, False)
+            daemon.post("t", b"{}")
+            assert fetch(offset) == (0, offset + 1, True)
+        assert [fetch(offset) for offset in (20, 19, 20, 21)] == [(0, 20, False), (0, 20, True), (0, 20, False), (1, -1, False)]
+        assert fetch(20) == (0, 20, False)
+        daemon.run("stream", "rm", "t", "--yes")
+        until(lambda: fetch(20) == (3, -1, False), "the topic is unknown")
 
 
 def test_a_stored_topic_opens_with_its_partitions_and_its_group(idle: Daemon) -> None:

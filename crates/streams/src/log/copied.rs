@@ -86,8 +86,8 @@ impl StreamLog {
         {
             // Readers come first, because an answer may be given as soon as this number has moved.
             log.hide_from(Some(next));
-            held.hidden.store(next.get(), Ordering::Release);
             self.changes.send_replace(());
+            held.hidden.store(next.get(), Ordering::Release);
         }
     }
 

@@ -1,18 +1,16 @@
 //! Answers a consumer's request for records. A log shows only durable records, so no consumer gets one that a crash could take.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Share;
-use futures_util::FutureExt;
-use futures_util::future::select_all;
 use kafka_wire::{Code, Fetched, Fetching, Outcome, Topics, Wanted};
 use streams::{Mark, Stream, Topic};
-use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep_until};
 
 use crate::server::kafka::broker::{Caller, refusal};
 use crate::server::kafka::scan::{Filling, Part, scan};
+use crate::server::kafka::watch::{Answers, Partitions, Watch};
+use crate::server::rights::Scope;
 
 /// The most bytes of one response, unless its first record has more.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
@@ -23,19 +21,10 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// A consumer that wants more bytes than there are gets them read again at most this often.
 const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-type Answers = Vec<(i32, Outcome<Fetched>)>;
-
 /// One topic of a request.
 struct Asked {
     stream: Outcome<Stream>,
-    partitions: Vec<(i32, Wanted)>,
-}
-
-/// What a waiting request knows of one topic, so that a change of another one does not make it look again.
-struct Watched {
-    changes: Option<Receiver<()>>,
-    /// Its answers, if they have no records.
-    known: Option<Answers>,
+    partitions: Partitions,
 }
 
 fn bytes(count: i32) -> usize {
@@ -44,25 +33,18 @@ fn bytes(count: i32) -> usize {
 
 /// Returns records as soon as there are enough, or when the wait is over. `share` gets the memory that they take.
 pub(super) async fn fetch(
-    caller: &Caller,
+    (caller, watch): (&Caller, &mut Watch),
     fetching: Fetching,
     share: &mut Share,
 ) -> Topics<Outcome<Fetched>> {
     let Fetching { wait_ms, bytes_min, bytes_max, topics } = fetching;
     let until = Instant::now() + Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
-    let (asked, names): (Vec<_>, Vec<_>) = topics
-        .into_iter()
-        .map(|(name, partitions)| (Asked { stream: caller.stream_to_read(&name), partitions }, name))
-        .unzip();
-    let (asked, room) = (Arc::new(asked), &caller.broker.daemon.budget.answers);
-    let mut watched: Vec<_> = asked.iter().map(Watched::new).collect();
-    let read = loop {
-        watched.iter_mut().zip(asked.iter()).for_each(|(watched, one)| watched.look(one, caller));
+    let room = &caller.broker.daemon.budget.answers;
+    watch.tidy();
+    let found = loop {
         let filling = Filling::new(room, std::mem::take(share), bytes(bytes_max).min(RESPONSE_BYTES_MAX));
-        let (found, filling) = read_all(caller, (&asked, &watched), filling).await;
-        let known = watched.iter().filter_map(|one| one.known.as_ref());
-        let has_failed = known.chain(&found).flatten().any(|(_, part)| part.is_err());
-        let written = filling.written;
+        let (found, filling) = read_all((caller, watch), &topics, filling).await;
+        let (written, has_failed) = (filling.written, found.iter().flatten().any(|(_, part)| part.is_err()));
         if let Some(lacking) = filling.lacks.filter(|_| written == 0) {
             drop(filling);
             // A consumer that gets no records asks again.
@@ -80,66 +62,46 @@ pub(super) async fn fetch(
             sleep_until(until.min(Instant::now() + READ_AGAIN_AFTER)).await;
         }
         tokio::select! {
-            () = any_change(&mut watched) => {}
+            () = watch.any_change() => {}
             () = sleep_until(until) => {}
         }
     };
-    let mut read = read.into_iter();
-    let found = watched.into_iter().map(|one| one.known.or_else(|| read.next()).unwrap_or_default());
-    names.into_iter().zip(found).collect()
+    watch.tidy();
+    topics.into_iter().map(|(name, _)| name).zip(found).collect()
 }
 
-async fn any_change(watched: &mut [Watched]) {
-    let changes = watched.iter_mut().enumerate().filter_map(|(place, one)| {
-        let changed = one.changes.as_mut()?.changed();
-        Some(Box::pin(changed.map(move |changed| changed.map(|()| place))))
-    });
-    let place = match Vec::from_iter(changes) {
-        none if none.is_empty() => None,
-        changes => select_all(changes).await.0.ok(),
-    };
-    match place.and_then(|place| watched.get_mut(place)) {
-        // The wait has marked this change as seen.
-        Some(changed) => changed.known = None,
-        // A stream that was removed has no more changes.
-        None => std::future::pending().await,
-    }
-}
-
-/// Reads the topics whose answers are not known, in their order. Only they need a thread.
+/// Only topics with new records need a thread.
 async fn read_all(
-    caller: &Caller,
-    (asked, watched): (&Arc<Vec<Asked>>, &[Watched]),
+    (caller, watch): (&Caller, &mut Watch),
+    topics: &Topics<Wanted>,
     mut filling: Filling,
 ) -> (Vec<Answers>, Filling) {
-    let places: Vec<_> =
-        watched.iter().enumerate().filter(|(_, one)| one.known.is_none()).map(|(place, _)| place).collect();
-    if places.is_empty() {
-        return (Vec::new(), filling);
+    let mut unread = Vec::new();
+    let at_once = |(place, (name, partitions)): (usize, &(String, Partitions))| {
+        // A reload may have taken rights from the token since the last look.
+        let quiet = watch.quiet(name, partitions).filter(|_| caller.sender.rights.has_for(Scope::Read, name));
+        quiet.unwrap_or_else(|| {
+            let stream = caller.stream_to_read(name).inspect(|stream| watch.begin(name, stream));
+            let asked = Asked { stream, partitions: partitions.clone() };
+            let Some(answers) = asked.at_once(caller) else {
+                unread.push((place, asked));
+                return Answers::new();
+            };
+            watch.keep(name, partitions, &answers);
+            answers
+        })
+    };
+    let mut found: Vec<Answers> = topics.iter().enumerate().map(at_once).collect();
+    if unread.is_empty() {
+        return (found, filling);
     }
-    let asked = Arc::clone(asked);
     let read = move |caller: &Caller| {
-        let found = places.iter().filter_map(|place| Some(asked.get(*place)?.read(caller, &mut filling)));
-        (found.collect(), filling)
+        for (place, asked) in unread {
+            found.get_mut(place).into_iter().for_each(|answers| *answers = asked.read(caller, &mut filling));
+        }
+        (found, filling)
     };
     caller.in_thread(read).await
-}
-
-impl Watched {
-    fn new(asked: &Asked) -> Watched {
-        Watched { changes: asked.stream.as_ref().ok().map(Stream::changes), known: None }
-    }
-
-    /// A change is marked as seen before the topic is looked at, so that a later one ends the next wait.
-    fn look(&mut self, asked: &Asked, caller: &Caller) {
-        if let Some(changes) = self.changes.as_mut().filter(|own| own.has_changed().unwrap_or(true)) {
-            changes.mark_unchanged();
-            self.known = None;
-        }
-        if self.known.is_none() {
-            self.known = asked.at_once(caller);
-        }
-    }
 }
 
 impl Asked {

@@ -14,6 +14,7 @@ mod produce;
 mod scan;
 mod session;
 mod topics;
+mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;

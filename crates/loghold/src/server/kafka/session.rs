@@ -10,6 +10,7 @@ use kafka_wire::{Api, Code, Header, Node, Outcome, Request, Response};
 
 use crate::server::held::SHORT_BYTES_MAX;
 use crate::server::kafka::broker::{Caller, busy, random};
+use crate::server::kafka::watch::Watch;
 use crate::server::kafka::{fetch, groups, offsets, positions, produce, topics};
 use crate::server::rights::{Rights, Scope};
 
@@ -32,11 +33,18 @@ pub(super) struct Session {
     awaits_bare_password: bool,
     /// Whether its last reply has memory of the budget.
     pub(super) has_long_reply: bool,
+    watch: Watch,
 }
 
 impl Session {
     pub(super) fn new(caller: Caller) -> Session {
-        Session { caller, token: None, awaits_bare_password: false, has_long_reply: false }
+        Session {
+            caller,
+            token: None,
+            awaits_bare_password: false,
+            has_long_reply: false,
+            watch: Watch::default(),
+        }
     }
 
     /// Returns whether the client has yet to show a token.
@@ -84,7 +92,7 @@ impl Session {
             }
             Request::Fetch(mut fetching) => {
                 fetching.wait_ms = if len > WAITING_BYTES_MAX { 0 } else { fetching.wait_ms };
-                Response::Fetch(fetch::fetch(&self.caller, fetching, &mut memory).await)
+                Response::Fetch(fetch::fetch((&self.caller, &mut self.watch), fetching, &mut memory).await)
             }
             // These wait for other members, and their group has its own memory.
             request @ (Request::JoinGroup(_) | Request::SyncGroup { .. }) => {
