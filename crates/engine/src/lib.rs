@@ -8,7 +8,7 @@
 //! | `link` | the pipes to the daemon, from which all tables and bytes come |
 //! | `table/` | those tables as `DataFusion` reads them |
 //! | `dialect/` | turns SQL as people write it for `DuckDB` into SQL that `DataFusion` knows |
-//! | `plan`, `fault` | from a statement to a plan, and from an error to a sentence with a place |
+//! | `plan`, `fault/` | from a statement to a plan, and from an error to a sentence with a place |
 //!
 //! Whatever runs for each row belongs in `engine_rows`, because this crate is never optimised.
 
@@ -68,7 +68,12 @@ fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
             Ok(answered) => answered.err().map(|error| {
                 link.refusal().unwrap_or_else(|| fault::of(&error, &query.sql, &session.function_names()))
             }),
-            Err(panic) => Some(fault::of_panic(panic.downcast_ref::<String>().map_or("", String::as_str))),
+            Err(panic) => {
+                let text = panic.downcast_ref::<String>().map(String::as_str);
+                Some(fault::of_panic(
+                    text.or_else(|| panic.downcast_ref().copied()).unwrap_or("it said nothing"),
+                ))
+            }
         };
         link.end(fault)?;
     }

@@ -1,19 +1,16 @@
 //! Turns an error into a sentence, with its place in the query and the nearest name.
 
+mod syntax;
+
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
-use datafusion::sql::sqlparser::dialect::DuckDbDialect;
-use datafusion::sql::sqlparser::parser::ParserError;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
 use query_wire::{Cause, Fault};
+
+use crate::fault::syntax::{of_count, of_syntax, place_of};
 
 /// A message may quote a whole query, or a whole value.
 const LETTERS_MAX: usize = 600;
 const NAMES_MAX: usize = 20;
-
-/// The words by which a query goes on where it could also end.
-const LATE_WORDS: [&str; 10] =
-    ["AND", "OR", "WHERE", "GROUP", "HAVING", "ORDER", "ASC", "DESC", "LIMIT", "OFFSET"];
 
 /// A name that is not there. Its place is found when the error is reported.
 #[derive(Debug)]
@@ -133,19 +130,12 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
 /// Adds to the hint for an unknown column that it may be a text in the wrong quotes.
 fn with_quotes(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
     let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
-    let quotes = format!("a text has single quotes: '{name}'");
+    let quotes = format!("a text has single quotes: '{}'", name.replace('\'', "''"));
     Some(match hint.filter(|hint| hint.ends_with('?')) {
         Some(nearest) if before.trim_end().ends_with('=') => format!("{quotes}; or {nearest}"),
         Some(nearest) => nearest,
         None => quotes,
     })
-}
-
-/// Rewords the error for a count of rows. A number that is too large is read as a double, which its author did not write.
-fn of_count(message: &str, sql: &str) -> Option<Fault> {
-    let clause = message.strip_prefix("Expected ")?.split_once(" to be an integer or null")?.0;
-    let fault = Fault::new(Cause::Query, format!("{clause} takes a whole number of at most {}", i64::MAX));
-    Some(Fault { place: place_of(clause, sql), ..fault })
 }
 
 /// Shortens an error that lists every type which a function takes.
@@ -178,49 +168,4 @@ pub(crate) fn of_panic(message: &str) -> Fault {
             message.chars().take(LETTERS_MAX).collect::<String>()
         ),
     )
-}
-
-fn of_syntax(error: &ParserError, sql: &str) -> Fault {
-    let (ParserError::TokenizerError(text) | ParserError::ParserError(text)) = error else {
-        return Fault::new(Cause::Query, "the query is nested too deeply");
-    };
-    let (what, place) = text.rsplit_once(" at Line: ").unwrap_or((text, ""));
-    let place = place
-        .split_once(", Column: ")
-        .and_then(|(line, column)| Some((line.parse().ok()?, column.parse().ok()?)));
-    let end = || {
-        tokens(sql)
-            .iter()
-            .rfind(|token| !matches!(token.token, Token::Whitespace(_)))
-            .map(|token| token.span.end)
-    };
-    let place = place.or_else(|| end().filter(|_| what.ends_with("EOF")).map(|end| (end.line, end.column)));
-    if let Some(surplus) = what.strip_prefix("Expected: end of statement, found: ") {
-        let fault = Fault::new(Cause::Query, format!("the query cannot go on with {surplus}"));
-        let hint = if surplus == "," && place_of("LIMIT", sql).is_some_and(|limit| Some(limit) < place) {
-            Some("to skip rows, write LIMIT 20 OFFSET 10".to_owned())
-        } else {
-            suggestion(surplus, LATE_WORDS.into_iter()).filter(|hint| {
-                hint.ends_with('?') && !LATE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(surplus))
-            })
-        };
-        return Fault { hint, place, ..fault };
-    }
-    let what = what.replace("Expected: ", "the query should have ").replace(", found: ", " here, and has ");
-    Fault { place, ..Fault::new(Cause::Query, what.replace("and has EOF", "and ends")) }
-}
-
-fn tokens(sql: &str) -> Vec<TokenWithSpan> {
-    Tokenizer::new(&DuckDbDialect, sql).tokenize_with_location().unwrap_or_default()
-}
-
-/// Returns where a name first stands.
-fn place_of(name: &str, sql: &str) -> Option<(u64, u64)> {
-    let is_it = |token: &Token| match token {
-        Token::Word(word) => word.value.eq_ignore_ascii_case(name),
-        Token::SingleQuotedString(text) | Token::Placeholder(text) => text == name,
-        _ => false,
-    };
-    let Span { start, .. } = tokens(sql).into_iter().find(|token| is_it(&token.token))?.span;
-    Some((start.line, start.column))
 }
