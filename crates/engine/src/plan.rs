@@ -10,7 +10,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, LogicalPlanBuilder, SkipType};
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
@@ -24,6 +24,9 @@ use crate::fault::{failed, unknown, wrong};
 use crate::link::Link;
 use crate::session::Session;
 use crate::table::{DaemonTable, with_views};
+
+/// To keep only the first groups, `DataFusion` takes a kilobyte for each row of the limit at once, however few groups there are.
+const FIRST_GROUPS_MAX: usize = 10_000;
 
 pub(crate) async fn rows_of(
     session: &Session,
@@ -53,6 +56,9 @@ pub(crate) async fn rows_of(
     let mut state = context.state();
     if is_sorted_within || keeps_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
+    }
+    if has_large_limit(&plan)? {
+        state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
     }
     execute_stream(state.create_physical_plan(&with_views(plan)?).await?, state.task_ctx())
 }
@@ -130,6 +136,22 @@ fn keeps_order(plan: &LogicalPlan) -> Result<bool> {
         Ok(if mixes { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     Ok(walked != TreeNodeRecursion::Stop)
+}
+
+/// A limit that has yet to be calculated counts as large.
+fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
+    let walked = plan.apply_with_subqueries(|step| {
+        let LogicalPlan::Limit(limit) = step else { return Ok(TreeNodeRecursion::Continue) };
+        Ok(match (limit.get_skip_type(), limit.get_fetch_type()) {
+            (Ok(SkipType::Literal(skip)), Ok(FetchType::Literal(fetch)))
+                if skip.saturating_add(fetch.unwrap_or(0)) <= FIRST_GROUPS_MAX =>
+            {
+                TreeNodeRecursion::Continue
+            }
+            _ => TreeNodeRecursion::Stop,
+        })
+    })?;
+    Ok(walked == TreeNodeRecursion::Stop)
 }
 
 fn description(schema: &Schema) -> Result<SendableRecordBatchStream> {
