@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import signal
 import socket
 import struct
 import subprocess
@@ -206,6 +207,24 @@ def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> No
         assert consumer.poll(RUN_SECONDS_MAX).error().name() == "GROUP_AUTHORIZATION_FAILED"
     admin = AdminClient(using(READER))
     assert refused(admin.delete_topics(["t"])).name() == "TOPIC_AUTHORIZATION_FAILED"
+
+
+@pytest.mark.parametrize("left", ["", f"{READER} read=other"], ids=["removed", "narrowed"])
+def test_a_waiting_fetch_gets_no_record_after_its_token_has_lost_the_right(idle: Daemon, left: str) -> None:
+    idle.serve("--http-token", idle.file("tokens", f"{WRITER} append\n{READER} read\n".encode()))
+    assert idle.process
+    idle.post("t", b"1", Authorization=f"Bearer {WRITER}")
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "any", "sasl.password": READER}
+    with member("g", "t", **login, **{"fetch.wait.max.ms": 30_000}) as consumer:
+        take(consumer, 1)
+        # The client sends its next fetch meanwhile.
+        assert consumer.poll(0.3) is None
+        idle.file("tokens", f"{WRITER} append\n{left}\n".encode())
+        idle.process.send_signal(signal.SIGHUP)
+        until(lambda: idle.open("/v1/streams/t/records", Authorization=f"Bearer {READER}").status in (401, 403), "the reload")
+        idle.post("t", b"2", Authorization=f"Bearer {WRITER}")
+        until(lambda: "while it waited" in said(idle), "the refusal")
+        assert [one.value() for one in consumer.consume(10, 0.5) if not one.error()] == []
 
 
 def test_the_daemon_runs_without_the_default_port_but_not_without_one_that_is_named(idle: Daemon) -> None:

@@ -7,6 +7,7 @@ import io
 import json
 import os
 import pathlib
+import select
 import signal
 import socket
 import statistics
@@ -124,7 +125,13 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
         ("SELECT * FROM orders WHERE", 400, [1, 27], None),
         ("SELECT 'open", 400, [1, 8], None),
         ('FROM orders WHERE customer.city = "totals"', 400, [1, 35], "a text has single quotes: 'totals'; or did you mean total?"),
-        ("FROM orders ORDER BY total dsc", 400, [1, 28], "did you mean DESC?"),
+        ("FROM orders ORDER BY total dsc", 400, [1, 28], "did you mean DESC for dsc?"),
+        ("SELECT total FORM orders", 400, [1, 19], "did you mean FROM for FORM?"),
+        ("SELECT * FROM orders WERE total > 1", 400, [1, 27], "did you mean WHERE for WERE?"),
+        ("SELECT * FROM orders )", 400, [1, 22], None),
+        ("SELECT * FROM (FROM orders LIMIT 1, 2)", 400, [1, 35], "to skip rows, write LIMIT 20 OFFSET 10"),
+        ("FROM orders OFFSET 9223372036854775808", 400, [1, 13], None),
+        ("""FROM orders WHERE customer.city = "O'Hara" """, 400, [1, 35], "a text has single quotes: 'O''Hara'"),
         ("FROM orders LIMIT 1, 2", 400, [1, 20], "to skip rows, write LIMIT 20 OFFSET 10"),
         ("FROM orders LIMIT 99999999999999999999", 400, [1, 13], None),
     ]:
@@ -137,6 +144,23 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
     for wrong_in_silence in ("SELECT 1 EXCEPT ALL SELECT 1", "FROM orders TABLESAMPLE 1 PERCENT", "FROM orders a NATURAL LEFT JOIN orders b"):
         refusal(wrong_in_silence)
     assert "items is a list" in refusal("SELECT items.qty FROM orders")["detail"]
+
+
+def test_a_large_limit_takes_no_memory_for_rows_that_are_not_there(daemon: Daemon) -> None:
+    daemon.post("t", json.dumps([{"id": 1, "city": "b"}, {"id": 2, "city": "a"}, {"id": 3, "city": "b"}]).encode())
+    for sql in (
+        "SELECT DISTINCT city FROM t ORDER BY city",
+        "SELECT city, max(id) AS m FROM t GROUP BY city ORDER BY m DESC",
+        "SELECT city, count(*) AS n FROM t GROUP BY city ORDER BY n",
+        "SELECT id FROM t ORDER BY city, id",
+        "SELECT id, row_number() OVER (ORDER BY id) AS n FROM t ORDER BY id",
+        "SELECT id FROM t",
+    ):
+        whole = rows(sql)
+        for limit in (10_000, 1_000_000, "1000 * 1000", 2**63 - 1):
+            assert rows(f"{sql} LIMIT {limit}") == whole != [], (sql, limit)
+        assert rows(f"{sql} LIMIT 10 OFFSET 1000000000") == []
+        assert rows(f"SELECT (SELECT count(*) FROM ({sql} LIMIT 1000000000)) AS n") == [{"n": len(whole)}]
 
 
 def test_sql_reads_no_file_changes_nothing_and_sees_only_the_tables_of_its_token(idle: Daemon) -> None:
@@ -285,6 +309,31 @@ def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:
     assert rows("SELECT count(*) AS n FROM my_people") == [{"n": 9}]
     assert "3 records" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = '1@example.com' -- asked").stdout
     assert [row["_record"] for row in rows("SELECT _record FROM my_people")] == [1, 3, 4, 6, 7, 9]
+
+
+@pytest.mark.parametrize("left", ["", f"{'b' * 16} read=other"], ids=["removed", "narrowed"])
+def test_a_query_ends_with_the_rights_of_its_token(idle: Daemon, left: str) -> None:
+    admin, reader = ({"Authorization": f"Bearer {letter * 16}"} for letter in "ab")
+    idle.serve("--http-token", idle.file("tokens", f"{'a' * 16}\n{'b' * 16} read=t\n".encode()))
+    assert idle.process
+    idle.post("t", b'{"n":1}', **admin)
+    begun = send("SELECT repeat('x', 1000) FROM t, range(1000000)", **reader).getresponse()
+    [busy] = engines(idle)
+    assert begun.status == 200 and rows("SELECT n FROM t", **reader) == [{"n": 1}]
+    [other] = set(engines(idle)) - {busy}
+    os.kill(other, signal.SIGSTOP)
+    until(lambda: all(") T " in stat.read_text() for stat in pathlib.Path(f"/proc/{other}/task").glob("*/stat")), "the engine stands still")
+    waiting = send("SELECT n FROM t", **reader)
+    with open(f"/proc/{other}/fd/0", "rb") as pipe:
+        until(lambda: select.select([pipe], [], [], 0)[0], "the engine has the query")
+    idle.file("tokens", f"{'a' * 16}\n{left}\n".encode())
+    idle.process.send_signal(signal.SIGHUP)
+    until(lambda: idle.open("/v1/streams/t/records", **reader).status in (401, 403), "the reload")
+    os.kill(other, signal.SIGCONT)
+    assert waiting.getresponse().status == 403
+    with pytest.raises(http.client.IncompleteRead) as broken:
+        begun.read()
+    assert len(broken.value.partial) < 100 << 20, "only what was on its way has arrived"
 
 
 def test_queries_leave_one_core_free_for_as_long_as_records_arrive(daemon: Daemon) -> None:

@@ -240,7 +240,10 @@ impl Route {
         if self.body.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
-        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| self.method == Method::GET);
+        // A query is a `POST` that reads.
+        let reads =
+            self.method == Method::GET || (self.method == Method::POST && self.scope == Some(Scope::Read));
+        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| reads);
         let is_allowed = tokens.zip(self.scope).and_then(|(tokens, scope)| {
             let stream = call.stream.clone();
             // An answer about some streams ends when they are others.
@@ -257,7 +260,15 @@ impl Route {
         let (route, memory) = (Arc::clone(self), call.api.daemon.budget.answers.clone());
         Ok(Box::pin(async move {
             expect_empty(body).await?;
-            let answer = (route.run)(call, given).await?;
+            let answer = (route.run)(call, given).await;
+            // A refusal may quote values too.
+            if is_allowed.as_ref().is_some_and(|is_allowed| !is_allowed()) {
+                return Err(Problem::new(
+                    "no_scope",
+                    "a reload has removed or changed the token while this request waited",
+                ));
+            }
+            let answer = answer?;
             Ok(match (answer.body().size_hint().exact(), is_allowed) {
                 (None, Some(is_allowed)) => answer.map(|body| while_allowed(body, is_allowed)),
                 (Some(len), _) if is_report && len > SHORT_BYTES_MAX as u64 => {

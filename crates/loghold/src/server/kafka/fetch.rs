@@ -78,7 +78,7 @@ async fn read_all(
 ) -> (Vec<Answers>, Filling) {
     let mut unread = Vec::new();
     let at_once = |(place, (name, partitions)): (usize, &(String, Partitions))| {
-        // A reload may have taken rights from the token since the last look.
+        // A reload may have taken rights from the token since an earlier request.
         let quiet = watch.quiet(name, partitions).filter(|_| caller.sender.rights.has_for(Scope::Read, name));
         quiet.unwrap_or_else(|| {
             let stream = caller.stream_to_read(name).inspect(|stream| watch.begin(name, stream));

@@ -27,7 +27,7 @@ pub(super) type Reply = BoxFuture<'static, (Vec<u8>, bool, Share)>;
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) caller: Caller,
-    /// The token that the client has shown. It is checked at each request, because a reload may remove it.
+    /// The token that the client has shown. It is checked at each request and response, because a reload may remove it.
     token: Option<String>,
     /// After the first version of the handshake, the password comes without a header.
     awaits_bare_password: bool,
@@ -81,7 +81,8 @@ impl Session {
             }
             api => api?,
         };
-        if !matches!(api, Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate) {
+        let needs_token = !matches!(api, Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate);
+        if needs_token {
             self.caller.sender.rights =
                 self.rights().ok_or_else(|| Code::SaslAuthenticationFailed.because(NO_TOKEN))?;
         }
@@ -113,6 +114,11 @@ impl Session {
             ),
             request => Box::pin(answer(&self.caller, request)).await?,
         };
+        // A fetch or a member may have waited for long, and its response has what came meanwhile.
+        if needs_token && self.rights().as_ref() != Some(&self.caller.sender.rights) {
+            return Err(Code::SaslAuthenticationFailed
+                .because("a reload has removed or changed its token while it waited"));
+        }
         let is_last =
             matches!(response, Response::SaslHandshake(Err(_)) | Response::SaslAuthenticate(Err(_)));
         let bytes = response.write(correlation, version);
