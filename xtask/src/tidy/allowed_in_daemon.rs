@@ -27,6 +27,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "a thread reads the pipe, and the tasks of a query share the other one",
     },
     Allowed {
+        file: "crates/engine/src/threads.rs",
+        kinds: &[Locks],
+        reason: "threads begin and end while the daemon changes their cores",
+    },
+    Allowed {
         file: "crates/loghold/src/commands/stream/batches.rs",
         kinds: &[Locks],
         reason: "input is read while what came before is sent",
@@ -132,6 +137,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "a consumer waits for records as long as it has asked",
     },
     Allowed {
+        file: "crates/loghold/src/server/kafka/watch.rs",
+        kinds: &[Clocks],
+        reason: "the answers of quiet topics get too old",
+    },
+    Allowed {
         file: "crates/loghold/src/server/kafka/groups.rs",
         kinds: &[Clocks],
         reason: "a member that waits for the others notices when they have gone silent",
@@ -180,6 +190,11 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         file: "crates/loghold/src/server/query/child.rs",
         kinds: &[Locks, Spawns],
         reason: "the process of the engine, whose pipe takes one reply at a time",
+    },
+    Allowed {
+        file: "crates/loghold/src/server/query/cores.rs",
+        kinds: &[Clocks],
+        reason: "a running query looks whether streams have changed lately",
     },
     Allowed {
         file: "crates/loghold/src/server/query/mod.rs",
