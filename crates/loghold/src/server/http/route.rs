@@ -240,18 +240,7 @@ impl Route {
         if self.body.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
-        // A query is a `POST` that reads.
-        let reads =
-            self.method == Method::GET || (self.method == Method::POST && self.scope == Some(Scope::Read));
-        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| reads);
-        let is_allowed = tokens.zip(self.scope).and_then(|(tokens, scope)| {
-            let stream = call.stream.clone();
-            // An answer about some streams ends when they are others.
-            let still = move |now: &Rights| {
-                partial.as_deref().map_or_else(|| allows(now, scope, stream.as_deref()), |then| then == now)
-            };
-            tokens.watch(&call.headers, still)
-        });
+        let is_allowed = self.watch_token(&call, partial);
         // Only reports can be long, and a probe or a scraper has to get its answer whatever others do.
         let is_report = self.method == Method::GET && self.scope == Some(Scope::Read);
         if body.is_end_stream() && is_allowed.is_none() && !is_report {
@@ -279,6 +268,24 @@ impl Route {
                 _ => answer,
             })
         }))
+    }
+
+    /// Returns a check of whether the token of a call that reads still allows it. `partial` has its rights if they are for some streams.
+    fn watch_token(
+        &self,
+        call: &Call,
+        partial: Option<Arc<Rights>>,
+    ) -> Option<impl Fn() -> bool + Send + use<>> {
+        // A query is a `POST` that reads.
+        let reads =
+            self.method == Method::GET || (self.method == Method::POST && self.scope == Some(Scope::Read));
+        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| reads)?;
+        let (scope, stream) = (self.scope?, call.stream.clone());
+        // An answer about some streams ends when they are others.
+        let still = move |now: &Rights| {
+            partial.as_deref().map_or_else(|| allows(now, scope, stream.as_deref()), |then| then == now)
+        };
+        tokens.watch(&call.headers, still)
     }
 
     pub(super) fn is_in_path(&self, parameter: &str) -> bool {
