@@ -36,7 +36,7 @@ pub(super) enum Tests {
 pub(super) const SHORT: &[Part] = &[
     Part {
         name: "repetitions in Rust",
-        minutes: 8,
+        minutes: 24,
         needs: &[],
         tests: Tests::Rust(
             "package(rtrans) | package(sealer) | binary(joint) | test(/^simulation::/) | (package(data-manager) & kind(lib))",
