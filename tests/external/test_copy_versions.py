@@ -75,10 +75,10 @@ def test_a_paused_query_keeps_its_parquet_file(copy: Copy) -> None:
         assert (reader.submit(whole_query, address, "other").result(), reader.submit(end_query).result()) == ([2], [1])
         began = time.monotonic()
         reader.submit(begin_query, address, "same").result()
-        # This one keeps them, and gets a row group more. A query has ten seconds then, unless another one begins.
+        # This one keeps them, and gets a row group more. A query has eight seconds then.
         copy.bucket.put("same", new := parquet(2, rows=10_000))
         time.sleep(FRESH)
-        assert (reader.submit(end_query).result(), reader.submit(whole_query, address, "same").result()) == ([1], [2]), time.monotonic() - began
+        assert (reader.submit(whole_query, address, "same").result(), reader.submit(end_query).result()) == ([1], [1]), time.monotonic() - began
     until(lambda: copy.ask("/b/same", "HEAD")[2]["Content-Length"] == str(len(new)), "the new version is shown")
 
 
