@@ -1,6 +1,6 @@
 //! `Keeper`: looks after a store. It merges chunks, lets old rows expire, erases rows, and removes dead files.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Store, Summary};
@@ -55,6 +55,9 @@ pub struct Keeper {
     apart: HashSet<u64>,
     /// The newest chunk that an unfinished pin has made, and since when it has been that.
     pin: Option<(Option<u64>, Duration)>,
+    /// The records that an unfinished erasure has found to be gone, by the id of their chunk. Its next try does not read
+    /// those chunks again, so that it ends in a store that fails now and then.
+    gone: HashMap<String, Vec<u64>>,
 }
 
 /// The result of a step.
@@ -84,7 +87,8 @@ pub struct Erased {
 impl Keeper {
     /// Returns the keeper of a plan's store. Nothing is read yet.
     pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
-        let (scratch, is_checked, graces, expirer, expired_at, appended, apart, pin) = Default::default();
+        let (scratch, is_checked, graces, expirer, expired_at, appended, apart, pin, gone) =
+            Default::default();
         let (chain, clock) = (ManifestChain::of(store), clock.clone());
         Keeper {
             plan,
@@ -99,6 +103,7 @@ impl Keeper {
             appended,
             apart,
             pin,
+            gone,
         }
     }
 
@@ -344,7 +349,8 @@ impl Keeper {
         let (mut rest, mut rows, mut races) = (records, 0, 0);
         while let Some(chunk) = rest.first().and_then(|first| self.chain.live_from(*first, 0)).cloned() {
             let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
-            let is_hit = own.last() >= Some(&chunk.first_transid);
+            let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
+            let is_hit = own.last() >= Some(&chunk.first_transid) && !is_gone;
             match if is_hit { self.rewrite(chunk, Without::Records(own))? } else { Some(0) } {
                 Some(erased) => (rest, rows) = (later, rows + erased),
                 None if races == RACES_MAX => return Err(overtaken("erasing rows")),
@@ -353,19 +359,24 @@ impl Keeper {
         }
         let what = "a pin is being applied, and the rows go when it is finished".to_owned();
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
+        self.gone.clear();
         Ok(Erased { rows, epoch: self.chain.epoch() })
     }
 
     /// Writes a chunk again without some rows, and returns how many it had. `None` if another writer was first.
     fn rewrite(&mut self, chunk: Manifest, without: Without<'_>) -> Result<Option<u64>, Error> {
-        let (rows, chunks) = (rows_in([&chunk]), vec![chunk]);
+        let (id, rows, chunks) = (chunk.chunk.clone(), rows_in([&chunk]), vec![chunk]);
         let summary = self.appended.of_merge(&self.chain, &chunks)?;
         let Some(run) = Run::split(&self.chain, chunks)?.pop() else { return Ok(None) };
-        Ok(match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {
-            Rewritten::As(left) => Some(rows.saturating_sub(rows_in([&*left]))),
-            Rewritten::Needless => Some(0),
-            Rewritten::Overtaken | Rewritten::TooLong(_) => None,
-        })
+        let (id, rows) = match run.rewrite((&self.plan, &self.scratch), &mut self.chain, without, summary)? {
+            Rewritten::As(left) => (left.chunk.clone(), rows.saturating_sub(rows_in([&*left]))),
+            Rewritten::Needless => (id, 0),
+            Rewritten::Overtaken | Rewritten::TooLong(_) => return Ok(None),
+        };
+        if let Without::Records(records) = without {
+            self.gone.insert(id, records.to_vec());
+        }
+        Ok(Some(rows))
     }
 }
 

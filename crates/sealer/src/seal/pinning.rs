@@ -2,7 +2,8 @@
 //!
 //! All rows are made again in a new generation, chunk by chunk from the first. The commit point is the manifest that
 //! replaces the last chunk. Until then tables show the replaced chunks and sealers go on in the old generation, so a
-//! crash changes nothing, and the next try begins anew.
+//! crash changes nothing. The next try goes on after the chunks that were made, because a long pin would otherwise
+//! never end in a store that fails now and then.
 
 use std::sync::Arc;
 use std::{fmt, slice};
@@ -99,7 +100,7 @@ pub(crate) fn take_back_pin(plan: &Plan, chain: &mut ManifestChain, scratch: &Sc
     shown.map_or(Ok(()), |shaped| rewrite(plan, chain, shaped, scratch, None))
 }
 
-/// Makes all rows again in a new generation, beginning with this shape. Returns early if another process applies pins too,
+/// Makes all rows again in a new generation, with the pins of this shape. Returns early if another process applies pins too,
 /// or has abandoned this one.
 fn rewrite(
     plan: &Plan,
@@ -111,6 +112,12 @@ fn rewrite(
     Arc::make_mut(&mut shaped.shape).forget_counts();
     shaped.generation = chain.live().into_iter().filter_map(generation).max().unwrap_or(0) + 1;
     let (mut next, mut races, mut epoch) = (0, 0, None);
+    if let Some(made) = last_made(chain)
+        && let Some(after) = Shaped::of(chain.store(), made)?
+        && after.shape.pins() == shaped.shape.pins()
+    {
+        (next, shaped, epoch) = (made.last_transid + 1, after, Some(chain.epoch()));
+    }
     while let Some(chunk) =
         chain.live_from(next, 0).filter(|chunk| generation(chunk) < Some(shaped.generation))
     {
@@ -135,6 +142,17 @@ fn rewrite(
         }
     }
     Ok(())
+}
+
+/// Returns the chunk at which an interrupted pin has stopped. `None` if an epoch has begun since its first one: only then
+/// can chunks of its generation be missing, or come from another try.
+fn last_made(chain: &ManifestChain) -> Option<&Manifest> {
+    let live = chain.live();
+    let newest = live.iter().copied().filter_map(generation).max();
+    let count = live.iter().take_while(|chunk| generation(chunk) == newest).count();
+    let (made, rest) = live.split_at(count);
+    let is_interrupted = !rest.is_empty() && rest.iter().all(|chunk| generation(chunk) < newest);
+    made.last().copied().filter(|_| is_interrupted && made.iter().all(|chunk| chunk.sequence > chain.mark()))
 }
 
 /// Returns the chunk that is to take the place of another one.

@@ -191,6 +191,69 @@ fn a_pin_changes_the_whole_table_or_nothing_wherever_the_store_fails() {
     assert!(has_failed_halfway);
 }
 
+/// Returns 40 chunks, each with one order.
+fn with_many_chunks() -> (World, Log) {
+    let world = World::new(9);
+    let log = world.log();
+    for order in orders().iter().cycle().take(40) {
+        log.append(TypeNo(0), order.to_string().as_bytes()).unwrap();
+    }
+    world.sealer(&auto(1, ""), &log).seal_all().unwrap();
+    (world, log)
+}
+
+/// Repeats some work in a store that goes away after so many calls. Returns how many tries have failed.
+fn in_spite_of_outages(world: &World, calls: u64, mut work: impl FnMut() -> bool) -> usize {
+    let failures = (0..200).position(|_| {
+        world.memory.go_wrong(calls, Wrong::Off);
+        let is_done = work();
+        world.memory.heal();
+        is_done
+    });
+    failures.expect("the work ends")
+}
+
+#[test]
+fn a_pin_goes_on_where_a_failure_has_stopped_it_and_makes_the_same_table() {
+    let pinned = auto(1, "zip = 'text'");
+    let (calm, log) = with_many_chunks();
+    calm.sealer(&pinned, &log).step().unwrap();
+    for calls in 40..40 + repetitions(2, 12) {
+        let (world, log) = with_many_chunks();
+        let mut sealer = world.sealer(&pinned, &log);
+        assert!(in_spite_of_outages(&world, calls, || sealer.step().is_ok()) > 3, "{calls} calls");
+        assert_eq!((table(&world).shape(), stored(&world)), (table(&calm).shape(), stored(&calm)));
+    }
+}
+
+#[test]
+fn another_pin_does_not_go_on_with_the_chunks_of_an_interrupted_one() {
+    let (world, log) = with_many_chunks();
+    let (before, mut sealer) = (stored(&world), world.sealer(&auto(1, "zip = 'json'"), &log));
+    while world.memory.store().manifest(45).unwrap().is_none() {
+        world.memory.go_wrong(40, Wrong::Off);
+        sealer.step().unwrap_err();
+        world.memory.heal();
+    }
+    drop(sealer);
+    let next = (45..).find(|next| world.memory.store().manifest(*next).unwrap().is_none()).unwrap();
+    world.sealer(&auto(1, "zip = 'text'"), &log).step().unwrap();
+    assert_eq!((zip(&table(&world)), stored(&world)), (("text".to_owned(), 0), before));
+    let made: Vec<u64> = table(&world).chunks().iter().map(|chunk| chunk.sequence).collect();
+    assert_eq!(made, Vec::from_iter(next..next + 40), "each chunk is made once");
+}
+
+#[test]
+fn an_erasure_goes_on_where_a_failure_has_stopped_it() {
+    let (world, _log) = with_many_chunks();
+    let (store, clock, before) = (world.memory.store(), world.time.clock(), stored(&world));
+    let mut keeper = Keeper::new(auto(1, ""), Upkeep::default(), &store, &clock);
+    keeper.last_sealed().unwrap();
+    let records: Vec<u64> = (1..40).collect();
+    assert!(in_spite_of_outages(&world, 60, || keeper.erase(&records).is_ok()) > 3);
+    assert_eq!(stored(&world), before[39..]);
+}
+
 #[test]
 fn a_pin_for_a_key_that_has_not_come_rewrites_no_row_and_binds_later_sealers() {
     let (world, log) = with_orders(4);
