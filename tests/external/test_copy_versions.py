@@ -75,11 +75,27 @@ def test_a_paused_query_keeps_its_parquet_file(copy: Copy) -> None:
         assert (reader.submit(whole_query, address, "other").result(), reader.submit(end_query).result()) == ([2], [1])
         began = time.monotonic()
         reader.submit(begin_query, address, "same").result()
-        # This one keeps them, and gets a row group more. A query has eight seconds then.
+        # This one keeps them, and gets a row group more. A query has ten seconds then, unless another one begins.
         copy.bucket.put("same", new := parquet(2, rows=10_000))
         time.sleep(FRESH)
-        assert (reader.submit(whole_query, address, "same").result(), reader.submit(end_query).result()) == ([1], [1]), time.monotonic() - began
+        assert reader.submit(end_query).result() == [1], time.monotonic() - began
     until(lambda: copy.ask("/b/same", "HEAD")[2]["Content-Length"] == str(len(new)), "the new version is shown")
+
+
+@pytest.mark.prove(part="timers")
+def test_a_query_that_begins_after_an_overwrite_has_the_new_file_however_long_it_pauses(copy: Copy) -> None:
+    """A query that began with the old file would meet the new one after its pause, because their ranges are the same."""
+    copy.bucket.put("same", parquet(1))
+    copy.serve()
+    address = copy.serving.address
+    with apart() as reader:
+        assert reader.submit(whole_query, address, "same").result() == [1]
+        copy.bucket.put("same", parquet(2, rows=10_000))
+        time.sleep(FRESH)
+        first = reader.submit(begin_query, address, "same").result()
+        # No request gets the old file for longer than this.
+        time.sleep(10)
+        assert (first, reader.submit(whole_query, address, "same").result(), reader.submit(end_query).result()) == ([2], [2], [2])
 
 
 @pytest.mark.waits
