@@ -50,8 +50,8 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Hold("test(/^model::/)"),
         variables: &[],
     },
-    Part { name: "repetitions of faults", minutes: 4, needs: &[], tests: Tests::Repeating, variables: &[] },
-    Part { name: "timers", minutes: 1, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "repetitions of faults", minutes: 10, needs: &[], tests: Tests::Repeating, variables: &[] },
+    Part { name: "timers", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
