@@ -132,6 +132,9 @@ def test_a_mistake_has_its_place_and_the_nearest_name(daemon: Daemon) -> None:
         ("SELECT * FROM (FROM orders LIMIT 1, 2)", 400, [1, 35], "to skip rows, write LIMIT 20 OFFSET 10"),
         ("FROM orders OFFSET 9223372036854775808", 400, [1, 13], None),
         ("""FROM orders WHERE customer.city = "O'Hara" """, 400, [1, 35], "a text has single quotes: 'O''Hara'"),
+        ('SELECT now() - INTERVAL "1 day"', 400, [1, 25], "a text has single quotes: '1 day'"),
+        ('SELECT "customer.city" FROM orders', 400, [1, 8], 'each name has its own quotes: "customer"."city"'),
+        ('SELECT "o.total" FROM orders o', 400, [1, 8], 'each name has its own quotes: "o"."total"'),
         ("FROM orders LIMIT 1, 2", 400, [1, 20], "to skip rows, write LIMIT 20 OFFSET 10"),
         ("FROM orders LIMIT 99999999999999999999", 400, [1, 13], None),
     ]:

@@ -2,11 +2,11 @@
 
 mod syntax;
 
-use datafusion::common::SchemaError;
+use datafusion::common::{Column, SchemaError};
 use datafusion::error::DataFusionError;
 use query_wire::{Cause, Fault};
 
-use crate::fault::syntax::{of_count, of_syntax, place_of};
+use crate::fault::syntax::{of_count, of_interval, of_syntax, place_of};
 
 /// A message may quote a whole query, or a whole value.
 const LETTERS_MAX: usize = 600;
@@ -65,14 +65,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
         DataFusionError::SchemaError(error, _)
             if let SchemaError::FieldNotFound { field, valid_fields } = &**error =>
         {
-            // In `custmer.city`, the first name is the wrong one unless it is a table's.
-            let is_table = valid_fields.iter().any(|known| known.relation == field.relation);
-            let name =
-                field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
-            let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
-            let hint = with_quotes(hint, name, sql);
-            let place = spanned.or_else(|| place_of(name, sql));
-            Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
+            of_column(field, valid_fields, spanned, sql)
         }
         DataFusionError::ResourcesExhausted(_) => Fault::new(Cause::Memory, ""),
         DataFusionError::ParquetError(error) => {
@@ -98,6 +91,7 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
         }
         other if let Some(fault) = of_ungrouped(&other.message(), sql) => fault,
         other if let Some(fault) = of_misfit(&other.message(), sql) => fault,
+        other if let Some(fault) = of_interval(&other.message(), sql) => fault,
         other if let Some(fault) = of_count(&other.message(), sql) => fault,
         DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
             Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
@@ -127,6 +121,22 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
     fault
 }
 
+fn of_column(field: &Column, valid_fields: &[Column], spanned: Option<(u64, u64)>, sql: &str) -> Fault {
+    // In `custmer.city`, the first name is the wrong one unless it is a table's.
+    let is_table = valid_fields.iter().any(|known| known.relation == field.relation);
+    let name = field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
+    let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
+    let names_path = name.split_once('.').is_some_and(|(first, _)| {
+        valid_fields.iter().any(|known| {
+            let table = known.relation.as_ref().map_or("", |table| table.table());
+            [&*known.name, table].iter().any(|known| known.eq_ignore_ascii_case(first))
+        })
+    });
+    let hint = if names_path { Some(quoted_apart(name)) } else { with_quotes(hint, name, sql) };
+    let place = spanned.or_else(|| place_of(name, sql));
+    Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
+}
+
 /// Adds to the hint for an unknown column that it may be a text in the wrong quotes.
 fn with_quotes(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
     let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
@@ -136,6 +146,10 @@ fn with_quotes(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
         Some(nearest) => nearest,
         None => quotes,
     })
+}
+
+fn quoted_apart(path: &str) -> String {
+    format!("each name has its own quotes: \"{}\"", path.replace('.', "\".\""))
 }
 
 /// Shortens an error that lists every type which a function takes.

@@ -72,6 +72,19 @@ pub(super) fn of_count(message: &str, sql: &str) -> Option<Fault> {
     Some(Fault { place: Some(start_of(clause)), ..Fault::new(Cause::Query, what) })
 }
 
+/// Rewords the error for a length of time in double quotes, which make it a name.
+pub(super) fn of_interval(message: &str, sql: &str) -> Option<Fault> {
+    let tokens = if message.contains("Unsupported interval argument") { tokens(sql) } else { Vec::new() };
+    tokens.array_windows().find_map(|[interval, length]| {
+        let Token::Word(word) = &length.token else { return None };
+        (is_word(interval, &["INTERVAL"]) && word.quote_style == Some('"')).then(|| {
+            let fault = Fault::new(Cause::Query, "INTERVAL takes a text or a number");
+            let hint = format!("a text has single quotes: '{}'", word.value);
+            Fault { place: Some(start_of(length)), ..fault.hint(hint) }
+        })
+    })
+}
+
 /// Returns each `LIMIT` with its number and the token after that.
 fn counts(tokens: &[TokenWithSpan]) -> impl Iterator<Item = &[TokenWithSpan; 3]> {
     tokens
