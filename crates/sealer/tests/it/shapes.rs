@@ -236,11 +236,11 @@ fn another_pin_does_not_go_on_with_the_chunks_of_an_interrupted_one() {
         world.memory.heal();
     }
     drop(sealer);
-    let next = (45..).find(|next| world.memory.store().manifest(*next).unwrap().is_none()).unwrap();
+    let next = (45..80).find(|next| world.memory.store().manifest(*next).unwrap().is_none()).unwrap();
     world.sealer(&auto(1, "zip = 'text'"), &log).step().unwrap();
     assert_eq!((zip(&table(&world)), stored(&world)), (("text".to_owned(), 0), before));
     let made: Vec<u64> = table(&world).chunks().iter().map(|chunk| chunk.sequence).collect();
-    assert_eq!(made, Vec::from_iter(next..next + 40), "each chunk is made once");
+    assert_eq!(made, (next..next + 40).collect::<Vec<_>>(), "each chunk is made once");
 }
 
 #[test]
