@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import threading
@@ -234,5 +235,5 @@ def test_no_row_is_lost_doubled_changed_or_renumbered_and_no_erased_value_stays(
                 work.result(PATIENCE + RUN_SECONDS_MAX)
         trial.settle()
         until(lambda: not idle.ask("/v1/status")["troubles"], "all is well", PATIENCE)
-        text, kept = trial.stored_text(), trial.lives["kept"]
-        assert [uid for uid in kept.numbers if (f"<{uid}>" in text) == (uid in kept.erased)] == []
+        stored, kept = set(re.findall(r"<(kept-\d+)>", trial.stored_text())), trial.lives["kept"]
+        assert [uid for uid in kept.numbers if (uid in stored) == (uid in kept.erased)] == []
