@@ -1,5 +1,6 @@
 //! The changes of the table of a named stream.
 
+use rtrans::Place;
 use sealer::Pin;
 
 use crate::door::{Change, Needs, Pass};
@@ -18,8 +19,9 @@ pub struct CancelPins;
 pub struct Furnish(pub Vec<Pin>);
 
 /// Begins to erase the records with these numbers. The erasure is durable when the answer comes, even if the store is away.
+/// With a place from [`Stream::last_place`], it is refused if the numbers up to there may have gone to other records since.
 #[derive(Clone, Debug)]
-pub struct Erase(pub Vec<u64>);
+pub struct Erase(pub Vec<u64>, pub Option<Place>);
 
 /// Seals again what the store has lost, and gives up what the log does not have either, so that the table answers.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +80,7 @@ impl Change for Erase {
     type Done = Erasing;
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(|stream| stream.begin_erasure(self.0).and_then(|()| stream.erasing_now()))
+        pass.in_thread(move |stream| stream.begin_erasure(self.0, self.1).and_then(|()| stream.erasing_now()))
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host::locked;
 use quantity::counted;
-use rtrans::TransId;
+use rtrans::{Likeness, Place, TransId};
 use sealer::Keeper;
 
 use crate::crash::unless_crashed;
@@ -41,11 +41,13 @@ pub struct Erasing {
     pub is_log_kept: bool,
     /// Why the last step has failed. It is tried again.
     pub failure: Option<String>,
+    /// When the daemon opened the stream, in Unix milliseconds. An erasure from before that may have been lost with its machine.
+    pub opened_ms: u64,
 }
 
 impl Stream {
     /// Writes an erasure down. The stream's task carries it out.
-    pub(crate) fn begin_erasure(&self, mut records: Vec<u64>) -> Result<(), Error> {
+    pub(crate) fn begin_erasure(&self, mut records: Vec<u64>, as_of: Option<Place>) -> Result<(), Error> {
         let Own { named, output } = self.own()?;
         records.sort_unstable();
         records.dedup();
@@ -54,6 +56,14 @@ impl Stream {
         }
         let (_aligned, log) = (self.aligned()?, self.log().writer()?);
         let rows = log.next_id().get() - 1;
+        if let Some(place) = as_of
+            && (place.id.get() > rows || log.reader().look(place)? != Likeness::Same)
+        {
+            return Err(Error::OtherLog(format!(
+                "the stream {} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again",
+                self.name()
+            )));
+        }
         // A number that no record has yet would erase a later one.
         if let Some(wrong) = records.iter().find(|record| !(1..=rows).contains(record)) {
             let what = format!("the stream {} has no record {wrong}: its last one is {rows}", self.name());
@@ -76,6 +86,15 @@ impl Stream {
         locked(&named.erasures.hindrances).failure = None;
         output.wake_keeper();
         Ok(())
+    }
+
+    /// Returns the place of its last record, with the number that the table gives it.
+    ///
+    /// # Errors
+    /// Those of the log, and of the store unless that has confirmed the numbers before.
+    pub fn last_place(&self) -> Result<Option<Place>, Error> {
+        let (_aligned, log) = (self.aligned()?, self.log().writer()?);
+        Ok(log.next_id().previous().map(|last| log.reader().place(last)))
     }
 
     /// Returns how many other records the log would lose with these, because it loses whole files. `None` if it keeps all.
@@ -117,8 +136,17 @@ impl Stream {
             .map_or(named.in_force().upkeep.grace, |at| at.saturating_sub(now));
         let log_waits_for = in_log.filter(|_| count(Request::is_in_log) > 0);
         let (files_stay_for, in_log) = ((in_files > 0).then_some(left), count(Request::is_in_log));
-        let is_log_kept = self.is_compacted();
-        Ok(Erasing { in_table, in_files, files_stay_for, in_log, log_waits_for, is_log_kept, failure })
+        let (is_log_kept, opened_ms) = (self.is_compacted(), named.opened_ms);
+        Ok(Erasing {
+            in_table,
+            in_files,
+            files_stay_for,
+            in_log,
+            log_waits_for,
+            is_log_kept,
+            failure,
+            opened_ms,
+        })
     }
 
     /// Takes the next steps of its erasures, and returns when to come again. The keeper's own turns end the grace.

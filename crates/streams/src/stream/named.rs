@@ -38,6 +38,7 @@ pub(crate) struct Named {
     pub(crate) name: String,
     pub(crate) table: String,
     pub(crate) site: Arc<OpenSite>,
+    pub(super) opened_ms: u64,
     /// The card, and what follows from it. Never locked for long.
     now: Mutex<(Arc<Card>, Arc<InForce>)>,
     revision: AtomicU64,
@@ -65,6 +66,7 @@ impl Named {
             pinning: Arc::new(Pinning::new(site)),
             deaths: Arc::new(Deaths::read(&site.dir, &table, &card.name)),
             site: Arc::clone(site),
+            opened_ms: site.now_ms(),
             now: Mutex::new((Arc::new(card), Arc::new(in_force))),
             table,
             revision,

@@ -81,7 +81,15 @@ impl Stream {
                 "the pin was taken back, and the table is as before: {why}"
             )));
         }
-        sealed?;
+        sealed.map_err(|error| match error {
+            sealer::Error::Store { what, is_transient } => sealer::Error::Store {
+                what: format!(
+                    "{what}; the daemon has noted the pin, and goes on with it unless you cancel it"
+                ),
+                is_transient,
+            },
+            error => error,
+        })?;
         Ok(output.refresh()?)
     }
 
@@ -153,13 +161,17 @@ impl Stream {
         named.decide(|card, now_ms| shape.iter().for_each(|shape| card.withdraw_undated_pins(shape, now_ms)))
     }
 
+    /// Returns the pins that were chosen, and that a table of this shape does not have yet. It waits for nothing.
+    pub fn pins_missing_in(&self, shape: &Shape) -> Vec<Pin> {
+        let pins = self.named().map(|named| named.card().pins()).unwrap_or_default();
+        pins.into_iter().filter(|pin| !shape.has_pin(pin)).collect()
+    }
+
     fn waiting_pins(&self) -> Result<Vec<Pin>, Error> {
         let named = &self.own()?.named;
         named.compare()?;
-        let mut pins = named.card().pins();
-        let shape = if pins.is_empty() { None } else { self.sealed_shape()? };
-        pins.retain(|pin| shape.as_ref().is_some_and(|shape| !shape.has_pin(pin)));
-        Ok(pins)
+        let shape = if named.card().pins().is_empty() { None } else { self.sealed_shape()? };
+        Ok(shape.map(|shape| self.pins_missing_in(&shape)).unwrap_or_default())
     }
 
     fn sealed_shape(&self) -> Result<Option<Shape>, Error> {

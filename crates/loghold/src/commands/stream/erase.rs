@@ -6,6 +6,8 @@ use std::time::Duration;
 use quantity::{counted, show_duration};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
+use rtrans::Place;
+use serde::de::DeserializeOwned;
 use streams::ERASED_MAX;
 
 use crate::args::settings::Settings;
@@ -25,6 +27,8 @@ use crate::terminal::output::print_object;
 /// Room for the most records, with some other columns.
 const INPUT_BYTES_MAX: usize = 256 << 20;
 
+const DRY_RUN: &[(&str, &str)] = &[("dry-run", "true")];
+
 pub(super) fn run(
     name: &str,
     condition: Option<&str>,
@@ -33,8 +37,14 @@ pub(super) fn run(
     settings: &Settings,
 ) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
-    let records = condition
-        .map_or_else(records, |condition| runtime()?.block_on(records_where(&client, name, condition)))?;
+    let (records, as_of) = if let Some(condition) = condition {
+        runtime()?.block_on(async {
+            let as_of = last_place(&client, name).await?;
+            Ok::<_, Failure>((records_where(&client, name, condition, as_of).await?, as_of))
+        })?
+    } else {
+        (records()?, runtime()?.block_on(last_place(&client, name))?)
+    };
     // An older daemon cannot say this. Any other failure shows again in the erasure itself.
     if let Some(effect) = runtime()?.block_on(effect_on_log(&Client::new(server, settings)?, name, &records))
     {
@@ -45,18 +55,33 @@ pub(super) fn run(
         let action = format!("erase {} of the table {table} for good", counted(records.len(), "record"));
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
-    erase(name, &records, server, settings)
+    erase(name, (&records, as_of), server, settings)
+}
+
+/// Sends the numbers of some records to the route of erasures.
+async fn post<T: DeserializeOwned>(
+    client: &Client,
+    name: &str,
+    records: &[u64],
+    query: &[(&str, &str)],
+) -> Outcome<T> {
+    let body = serde_json::to_vec(records).unwrap_or_default();
+    let request = || client.request(Method::POST, &[name, "erasures"], query);
+    client.ask(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
+}
+
+/// Returns the place by which the daemon notices later that numbers have gone to other records.
+async fn last_place(client: &Client, name: &str) -> Outcome<Option<Place>> {
+    match post::<Erasing>(client, name, &[], DRY_RUN).await {
+        Ok(answer) => Ok(answer.as_of.and_then(|place| place.parse().ok())),
+        // An older daemon knows no dry run.
+        Err(failure) if failure.exit == Exit::Usage => Ok(None),
+        Err(failure) => Err(failure),
+    }
 }
 
 async fn effect_on_log(client: &Client, name: &str, records: &[u64]) -> Option<String> {
-    let body = serde_json::to_vec(records).ok()?;
-    let request = || {
-        client
-            .request(Method::POST, &[name, "erasures"], &[("dry-run", "true")])
-            .header(CONTENT_TYPE, "application/json")
-            .body(body.clone())
-    };
-    let Erasing { is_log_kept, others_leaving_log, .. } = client.ask(request).await.ok()?;
+    let Erasing { is_log_kept, others_leaving_log, .. } = post(client, name, records, DRY_RUN).await.ok()?;
     if is_log_kept {
         return Some(format!(
             "the log of {name} has the cleanup-policy compact, so it keeps these records, and consumers still get them"
@@ -68,19 +93,41 @@ async fn effect_on_log(client: &Client, name: &str, records: &[u64]) -> Option<S
     ))
 }
 
-async fn records_where(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
+async fn records_where(
+    client: &Client,
+    name: &str,
+    condition: &str,
+    as_of: Option<Place>,
+) -> Outcome<Vec<u64>> {
     // SQL also finds a table by a name that is only like its stream's.
     let _exists: StreamRow = client.get(&[name]).await?;
+    let refuse = |why: &str| {
+        Failure::usage(format!("nothing was erased: {why}"))
+            .hint("compare a column, as in --where \"id = 7\"")
+    };
+    if condition.trim().is_empty() {
+        return Err(refuse("the condition is empty"));
+    }
+    let ask = async |sql: String| {
+        cells(client, &sql).await.map(|(_, rows)| rows).map_err(|failure| {
+            // The place would count the text around the condition too.
+            let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
+            Failure { message: format!("nothing was erased: {cause}"), ..failure }
+        })
+    };
+    // The place vouches for no later record.
+    let bound = as_of.map(|place| format!("AND _record <= {}", place.id.get())).unwrap_or_default();
     // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
-    let sql = format!(
-        "SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {}",
+    let rows = ask(format!(
+        "SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END {bound} LIMIT {}",
         ERASED_MAX + 1
-    );
-    let (_, rows) = cells(client, &sql).await.map_err(|failure| {
-        // The place would count the text around the condition too.
-        let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
-        Failure { message: format!("nothing was erased: {cause}"), ..failure }
-    })?;
+    ))
+    .await?;
+    // SQL takes each number but 0 for true, so a comparison that was forgotten would erase nearly everything.
+    let kinds = ask(format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1")).await?;
+    if kinds.iter().flatten().flatten().any(|kind| kind != "Boolean") {
+        return Err(refuse("the condition gives a value, and not true or false"));
+    }
     let records: Vec<u64> = rows.iter().filter_map(|row| row.first()?.as_ref()?.parse().ok()).collect();
     match records.len() {
         0 => Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased")),
@@ -108,24 +155,32 @@ fn records() -> Outcome<Vec<u64>> {
     }
 }
 
-fn erase(name: &str, records: &[u64], server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let (client, body) = (Client::new(server, settings)?, serde_json::to_vec(records).unwrap_or_default());
-    let request = || {
-        client
-            .request(Method::POST, &[name, "erasures"], &[])
-            .header(CONTENT_TYPE, "application/json")
-            .body(body.clone())
-    };
+fn erase(
+    name: &str,
+    (records, as_of): (&[u64], Option<Place>),
+    server: &ServerArguments,
+    settings: &Settings,
+) -> Outcome<Exit> {
+    let (client, as_of) = (Client::new(server, settings)?, as_of.map(|place| place.to_string()));
+    let query: Vec<_> = as_of.iter().map(|place| ("as-of", place.as_str())).collect();
     let report = runtime()?.block_on(async {
-        let mut report: Whole<Erasing> = client.ask(request).await?;
         let mut meter = Meter::new(&client.notes, "erasing");
-        // The log usually follows at once, and is worth the wait.
-        while report.known.failure.is_none() && (report.known.in_table > 0 || report.known.is_leaving_log()) {
-            meter.show(0, None, String::new);
-            tokio::time::sleep(PAUSE).await;
-            report = client.get(&[name, "erasures"]).await?;
+        loop {
+            let mut report: Whole<Erasing> = post(&client, name, records, &query).await?;
+            let opened_ms = report.known.opened_ms;
+            // The log usually follows at once, and is worth the wait.
+            while report.known.failure.is_none()
+                && (report.known.in_table > 0 || report.known.is_leaving_log())
+            {
+                meter.show(0, None, String::new);
+                tokio::time::sleep(PAUSE).await;
+                report = client.get(&[name, "erasures"]).await?;
+            }
+            // Another daemon has nothing to do either if it has never heard of this erasure.
+            if report.known.opened_ms == opened_ms || report.known.in_table > 0 {
+                return Ok::<_, Failure>(report);
+            }
         }
-        Ok::<_, Failure>(report)
     })?;
     let known = &report.known;
     let exit = print_object(settings.format, &report, || {

@@ -8,9 +8,9 @@ use serde_json::Value;
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
-use crate::process::exit::{Exit, Outcome};
+use crate::commands::stream::report::Stream;
+use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::runtime;
-use crate::reports::table::StreamRow;
 use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
@@ -23,9 +23,16 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 
 /// Asks the user first. Without a terminal there is nobody to ask, so nothing is removed.
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let row: StreamRow = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+    let look = || runtime()?.block_on(Client::new(server, settings)?.get::<Stream>(&[name]));
+    let Stream { row, id, .. } = look()?;
     let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
     confirm(&format!("remove the stream {name} and the table {} with {rows} for good", row.table))?;
+    if id.is_some() && look()?.id != id {
+        return Err(Failure::new(
+            Exit::Error,
+            format!("nothing was removed: {name} is another stream by now"),
+        ));
+    }
     run(name, server, settings)
 }
 

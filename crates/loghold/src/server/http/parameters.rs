@@ -69,6 +69,10 @@ parameter!(Rule(Keep) = Keep::parse);
 parameter!(Batch(intake::Each) = str::parse::<intake::Each>);
 parameter!(Beginning(Start) = start);
 // An id, or a place such as `10.1797897430123456`.
+parameter!(
+    At(rtrans::Place) =
+        |text: &str| text.parse().map_err(|_| "it is not what `as_of` says in an answer".to_owned())
+);
 parameter!(Record(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });
 
 /// The parameters of a route that has none.

@@ -203,13 +203,20 @@ fn describe(
     let columns = shape.map(Shape::columns).unwrap_or_default();
     let notes =
         shape.into_iter().flat_map(|shape| shape.notes_on(stream.name())).chain(wrapped::note(&columns));
+    let pins = shape.into_iter().flat_map(|shape| stream.pins_missing_in(shape)).map(|pin| {
+        format!(
+            "the pin of {} as {} is under way, and no record is sealed until it ends",
+            pin.path(),
+            pin.kind()
+        )
+    });
     Ok(Json(StreamReport {
         row: StreamRow::of(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: about.id,
         store: without_secrets(&about.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
-        notes: failure.into_iter().chain(notes).collect(),
+        notes: failure.into_iter().chain(pins).chain(notes).collect(),
         expire: about.settings.upkeep.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::all_of(&about.settings),
         erasing: erasing.map(ErasingReport::from),

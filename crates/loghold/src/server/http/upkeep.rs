@@ -8,7 +8,7 @@ use streams::{AcceptLoss, ERASED_MAX, Erase, Erasing, To};
 use crate::reports::loss::LossReport;
 use crate::server::http::body;
 use crate::server::http::call::{Call, blocking};
-use crate::server::http::parameters::{Nothing, Switch, is_on};
+use crate::server::http::parameters::{At, Nothing, Switch, is_on};
 use crate::server::http::reply::{Json, Problem};
 
 /// Room for the most records, each with 20 digits and some white space.
@@ -36,6 +36,11 @@ pub(super) struct ErasingReport {
     /// How many other records leave the log with those of this request, because it loses whole files. Their rows stay.
     #[serde(skip_serializing_if = "Option::is_none")]
     others_leaving_log: Option<u64>,
+    /// The last record of the stream, in the answer to a dry run. Ask for it before you choose the numbers, and give it as `as-of`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    as_of: Option<String>,
+    /// When the daemon opened the stream. If that has changed, an erasure may have been lost with its machine: repeat it with `as-of`.
+    opened_ms: u64,
     /// Why the last step has failed. It is tried again.
     failure: Option<String>,
     /// The places where the daemon cannot remove values.
@@ -45,7 +50,15 @@ pub(super) struct ErasingReport {
 impl From<Erasing> for ErasingReport {
     fn from(erasing: Erasing) -> ErasingReport {
         let Erasing {
-            in_table, in_files, files_stay_for, in_log, log_waits_for, is_log_kept, failure, ..
+            in_table,
+            in_files,
+            files_stay_for,
+            in_log,
+            log_waits_for,
+            is_log_kept,
+            failure,
+            opened_ms,
+            ..
         } = erasing;
         let (files_stay_ms, beyond_reach) = (files_stay_for.map(milliseconds), BEYOND_REACH.into());
         ErasingReport {
@@ -56,6 +69,8 @@ impl From<Erasing> for ErasingReport {
             log_waits_for,
             is_log_kept,
             others_leaving_log: None,
+            as_of: None,
+            opened_ms,
             failure,
             beyond_reach,
         }
@@ -67,9 +82,14 @@ impl From<Erasing> for ErasingReport {
 pub(super) struct Trying {
     /// Say what the log would lose, and erase nothing
     dry_run: Option<Switch>,
+    /// Erase nothing if the numbers up to this record may have gone to other records, as after a take-over
+    as_of: Option<At>,
 }
 
-pub(super) async fn erase(call: Call, Trying { dry_run }: Trying) -> Result<Json<ErasingReport>, Problem> {
+pub(super) async fn erase(
+    call: Call,
+    Trying { dry_run, as_of }: Trying,
+) -> Result<Json<ErasingReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
     let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
     let unread = |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
@@ -80,12 +100,17 @@ pub(super) async fn erase(call: Call, Trying { dry_run }: Trying) -> Result<Json
     let name = stream.unwrap_or_default();
     let (stream, named) = (api.streams().get(&name), records.clone());
     let others_leaving_log = blocking(move || Ok(stream?.others_leaving_with(&named)?)).await;
-    let (erasing, others_leaving_log) = if is_on(dry_run.as_ref()) {
-        (api.streams().get(&name)?.erasing().await?, others_leaving_log?)
-    } else {
-        (api.streams().change(To::Name(&name), Erase(records)).await?, others_leaving_log.unwrap_or_default())
-    };
-    Ok(Json(ErasingReport { others_leaving_log, ..erasing.into() }))
+    if is_on(dry_run.as_ref()) {
+        if as_of.is_some() {
+            return Err(Problem::invalid("a dry run gives as-of, and takes none".to_owned()));
+        }
+        let (stream, others_leaving_log) = (api.streams().get(&name)?, others_leaving_log?);
+        let erasing = stream.erasing().await?;
+        let as_of = blocking(move || Ok(stream.last_place()?)).await?.map(|place| place.to_string());
+        return Ok(Json(ErasingReport { others_leaving_log, as_of, ..erasing.into() }));
+    }
+    let erasing = api.streams().change(To::Name(&name), Erase(records, as_of.map(|at| at.0))).await?;
+    Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))
 }
 
 pub(super) async fn erasures(

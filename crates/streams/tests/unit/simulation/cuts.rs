@@ -25,7 +25,7 @@ fn two_histories() -> (World, SimDisk) {
     world.settle(&first);
     append(&world, &first, 4..=6);
     world.commit(&first, NAME, "mailer", 4).unwrap();
-    world.change(&first, NAME, Erase(vec![5])).unwrap();
+    world.change(&first, NAME, Erase(vec![5], None)).unwrap();
     first.disk.crash();
     let second = world.start(&SimDisk::new(2), IfClaimed::TakeOver).unwrap();
     assert_eq!(append(&world, &second, 11..=14), [4, 5, 6, 7]);

@@ -64,7 +64,7 @@ fn ask(world: &World, daemon: &Daemon, (which, wish): (usize, Wish)) -> Result<u
             let append = Append { key: Some(uid.to_string()), ..Append::of(record(uid)) };
             world.change(machine, name, append).map(|done| done.first.unwrap().get())
         }
-        Wish::Erase { number, .. } => world.change(machine, name, Erase(vec![number])).map(|_| 0),
+        Wish::Erase { number, .. } => world.change(machine, name, Erase(vec![number], None)).map(|_| 0),
         Wish::Commit { number } => world.commit(machine, name, GROUP, number).map(|()| 0),
         Wish::Remove => match world.change(machine, name, Remove) {
             Err(Error::NoStream(_)) => Ok(0),

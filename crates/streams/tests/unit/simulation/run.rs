@@ -97,7 +97,7 @@ impl Run {
         let known = self.lives[which].rows.iter().rev().filter(|(_, row)| row.fate == Fate::There);
         let known: Vec<_> = known.filter_map(|(uid, row)| Some((*uid, row.number?))).take(6).collect();
         let Some((uid, number)) = self.pick(&known) else { return };
-        let erased = self.world.change(&self.machine, NAMES[which], Erase(vec![number]));
+        let erased = self.world.change(&self.machine, NAMES[which], Erase(vec![number], None));
         println!("erase {uid} as {number}: {erased:?}");
         self.lives[which].rows.get_mut(&uid).unwrap().fate =
             if erased.is_ok() { Fate::Leaving } else { Fate::InDoubt };

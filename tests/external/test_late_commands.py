@@ -1,0 +1,122 @@
+"""A command that removes something has looked at a stream, and the stream changes before the command is done."""
+
+import contextlib
+import os
+import pty
+import signal
+import subprocess
+import typing
+from collections.abc import Iterator
+
+import pytest
+
+from daemons import Member, three_members  # noqa: F401 - a fixture
+from hold import RUN_SECONDS_MAX, until
+from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from test_journal import AWAY, by_sql
+from test_named_streams import send
+
+
+@contextlib.contextmanager
+def asking(daemon: Daemon, *words: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Gives a command that waits at its question. It gets the answer yes at the end of the block."""
+    keyboard, terminal = pty.openpty()
+    with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
+        command = subprocess.Popen([daemon.binary, *words], env=daemon.environment, stdin=stdin, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        try:
+            said = b""
+            while b"[y/N]" not in said:
+                assert command.stderr and (more := os.read(command.stderr.fileno(), 4096)), said
+                said += more
+            yield command
+            keys.write(b"y\n")
+            command.wait(RUN_SECONDS_MAX)
+        finally:
+            command.kill()
+
+
+def ended(command: subprocess.Popen[bytes]) -> tuple[int, str]:
+    said = command.communicate(timeout=RUN_SECONDS_MAX)[1]
+    return command.returncode, said.decode()
+
+
+def values(member: Member) -> typing.Any:
+    return by_sql(member, "SELECT list(n ORDER BY _record) AS n FROM a")[0]["n"]
+
+
+def without_its_bucket(member: Member) -> None:
+    """Starts a daemon with two rows, which it can still show, and whose later changes a take-over loses."""
+    member.join()
+    send(member, "a", 1, 2)
+    until(lambda: member.ask("/v1/streams")["journal_behind_ms"] == 0, "the journal has them")
+    member.ask("/v1/streams/a/erasures?dry-run", method="POST", body=b"[]")
+    assert values(member) == [1, 2]
+    member.way.fault = lambda *_: AWAY
+
+
+def take_over(member: Member) -> None:
+    member.lose()
+    member.way.fault = lambda *_: None
+    member.join("--take-over")
+
+
+@pytest.mark.parametrize("later", [[], [4, 5]], ids=["unused", "used"])
+def test_an_erasure_refuses_numbers_that_a_take_over_has_set_free(members: list[Member], later: list[int]) -> None:
+    first = members[0]
+    without_its_bucket(first)
+    send(first, "a", 3)
+    with asking(first, "stream", "erase", "a", "--where", "n = 3") as command:
+        take_over(first)
+        for n in later:
+            send(first, "a", n)
+    code, said = ended(command)
+    assert (values(first), code) == ([1, 2, *later], 1) and "choose them again" in said
+
+
+def test_an_erasure_that_a_take_over_has_lost_is_repeated(members: list[Member]) -> None:
+    first = members[0]
+    without_its_bucket(first)
+    words = [first.binary, "stream", "erase", "a", "--where", "n = 1", "--yes"]
+    with subprocess.Popen(words, env=first.environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as command:
+        until(lambda: first.ask("/v1/streams/a/erasures")["in_table"] == 1, "the daemon has noted it")
+        command.send_signal(signal.SIGSTOP)
+        try:
+            take_over(first)
+        finally:
+            command.send_signal(signal.SIGCONT)
+        code, said = ended(command)
+    assert (values(first), code) == ([2], 0), said
+
+
+def test_an_erasure_takes_the_rows_that_it_has_asked_about_after_a_restart(idle: Daemon) -> None:
+    idle.serve()
+    send(idle, "a", 1, 2)
+    with asking(idle, "stream", "erase", "a", "--where", "n = 1") as command:
+        idle.kill()
+        idle.serve()
+        send(idle, "a", 3)
+    assert ended(command)[0] == 0
+    assert idle.run("query", "-o", "raw", "SELECT n FROM a ORDER BY n").stdout.split() == ["2", "3"]
+
+
+@pytest.mark.parametrize("words", [("erase", "a", "--where", "n = 1"), ("rm", "a")], ids=["erase", "rm"])
+def test_a_yes_does_not_reach_a_stream_that_was_made_again(daemon: Daemon, words: tuple[str, ...]) -> None:
+    send(daemon, "a", 1)
+    with asking(daemon, "stream", *words) as command:
+        daemon.run("stream", "rm", "a", "--yes")
+        send(daemon, "a", 7)
+    assert ended(command)[0] == 1
+    assert daemon.run("query", "-o", "raw", "SELECT n FROM a").stdout.split() == ["7"]
+
+
+def test_a_pin_that_the_store_interrupts_says_that_it_goes_on_and_is_shown(members: list[Member]) -> None:
+    first = members[0]
+    first.join("--seal-after", "1ms")
+    send(first, "a", 1, 2)
+    until(lambda: first.ask("/v1/streams/a")["chunks"] == 1, "the rows are sealed")
+    first.way.fault = lambda method, path: (404, "") if method == "PUT" and "/chunks/" in path else None
+    assert "has noted the pin" in first.run("stream", "pin", "a", "n", "text", code=6).stderr
+    assert "the pin of n as text is under way" in first.run("stream", "show", "a").stdout
+    first.way.fault = lambda *_: None
+    until(lambda: first.ask("/v1/streams/a")["notes"] == [], "the pin has ended")
+    assert values(first) == ["1", "2"]
