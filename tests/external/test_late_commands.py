@@ -109,6 +109,35 @@ def test_a_yes_does_not_reach_a_stream_that_was_made_again(daemon: Daemon, words
     assert daemon.run("query", "-o", "raw", "SELECT n FROM a").stdout.split() == ["7"]
 
 
+@pytest.mark.parametrize("change", ["made again", "newest record replaced"])
+def test_numbers_that_come_late_on_stdin_do_not_reach_other_records(idle: Daemon, change: str) -> None:
+    idle.serve()
+    send(idle, "a", 1)
+    with subprocess.Popen([idle.binary, "stream", "erase", "a", "--yes"], env=idle.environment, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as command:
+        assert command.stdin
+        # More than a pipe holds, so this returns only when the command reads.
+        command.stdin.write(b"2\n" * 100_000)
+        command.stdin.flush()
+        if change == "made again":
+            idle.run("stream", "rm", "a", "--yes")
+            send(idle, "a", 1)
+        else:
+            send(idle, "a", 2)
+            idle.ask("/v1/streams/a/truncate?last=1", method="POST")
+        send(idle, "a", 7)
+        code, said = ended(command)
+    assert code == 1 and "choose them again" in said
+    assert idle.run("query", "-o", "raw", "SELECT n FROM a ORDER BY n").stdout.split() == ["1", "7"]
+
+
+def test_rows_that_a_truncated_log_lacks_are_not_called_absent(idle: Daemon) -> None:
+    idle.serve("--seal-after", "1ms")
+    send(idle, "a", 1, 2)
+    until(lambda: idle.ask("/v1/streams/a")["chunks"] == 1, "the rows are sealed")
+    idle.ask("/v1/streams/a/truncate?last=1&force=true", method="POST")
+    idle.run("stream", "erase", "a", "--where", "n = 2", "--yes", code=2)
+
+
 def test_a_pin_that_the_store_interrupts_says_that_it_goes_on_and_is_shown(members: list[Member]) -> None:
     first = members[0]
     first.join("--seal-after", "1ms")

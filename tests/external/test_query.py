@@ -308,7 +308,7 @@ def test_an_erasure_finds_its_rows_by_a_condition(daemon: Daemon) -> None:
     assert "did you mean eMail?" in daemon.run("stream", "erase", "my-people", "--yes", "--where", "emial = 'a'", code=2).stderr
     daemon.run("stream", "erase", "my-people", "--yes", "--where", "email = 'nobody'", code=3)
     daemon.run("stream", "erase", "my-people", "--yes", "--where", "_record = 1) OR (1 = 1", code=2)
-    for incomplete, why in (("_record", "not true or false"), ("length(email) -- = 3", "not true or false"), (" ", "is empty")):
+    for incomplete, why in (("_record", "not true or false"), ("length(email) -- = 3", "not true or false"), ("email", "not true or false"), (" ", "is empty")):
         assert why in daemon.run("stream", "erase", "my-people", "--yes", "--where", incomplete, code=2).stderr
     daemon.run("stream", "erase", "my-people", "--where", "email = '1@example.com'", code=2)
     assert rows("SELECT count(*) AS n FROM my_people") == [{"n": 9}]

@@ -131,7 +131,7 @@ pub fn truncate(log: &Log, arguments: Truncate) -> Result<Trimmed, Error> {
             return Err(Error::Sealed(sealed));
         }
         notes.push(format!(
-            "{sealed}. The sealed records stay in the store, and `loghold store continue --plan PLAN` lets sealing go on"
+            "{sealed}. The sealed records stay in the store, and `loghold store continue --plan PLAN` lets sealing go on. For a named stream, restart the daemon with --take-over instead"
         ));
     }
     let next = log.next_id();

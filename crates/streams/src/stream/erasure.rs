@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host::locked;
 use quantity::counted;
-use rtrans::{Likeness, Place, TransId};
+use rtrans::{Likeness, Log, Place, TransId};
 use sealer::Keeper;
 
 use crate::crash::unless_crashed;
@@ -56,14 +56,7 @@ impl Stream {
         }
         let (_aligned, log) = (self.aligned()?, self.log().writer()?);
         let rows = log.next_id().get() - 1;
-        if let Some(place) = as_of
-            && (place.id.get() > rows || log.reader().look(place)? != Likeness::Same)
-        {
-            return Err(Error::OtherLog(format!(
-                "the stream {} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again",
-                self.name()
-            )));
-        }
+        self.expect_still(&log, as_of)?;
         // A number that no record has yet would erase a later one.
         if let Some(wrong) = records.iter().find(|record| !(1..=rows).contains(record)) {
             let what = format!("the stream {} has no record {wrong}: its last one is {rows}", self.name());
@@ -88,12 +81,25 @@ impl Stream {
         Ok(())
     }
 
+    fn expect_still(&self, log: &Log, as_of: Option<Place>) -> Result<(), Error> {
+        if let Some(place) = as_of
+            && (place.id >= log.next_id() || log.reader().look(place)? != Likeness::Same)
+        {
+            return Err(Error::OtherLog(format!(
+                "the stream {} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again",
+                self.name()
+            )));
+        }
+        Ok(())
+    }
+
     /// Returns the place of its last record, with the number that the table gives it.
     ///
     /// # Errors
-    /// Those of the log, and of the store unless that has confirmed the numbers before.
-    pub fn last_place(&self) -> Result<Option<Place>, Error> {
+    /// [`Error::OtherLog`] if the record at an earlier such place is gone. Those of the log, and of the store unless that has confirmed the numbers before.
+    pub fn last_place(&self, as_of: Option<Place>) -> Result<Option<Place>, Error> {
         let (_aligned, log) = (self.aligned()?, self.log().writer()?);
+        self.expect_still(&log, as_of)?;
         Ok(log.next_id().previous().map(|last| log.reader().place(last)))
     }
 

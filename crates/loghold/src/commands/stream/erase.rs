@@ -27,8 +27,6 @@ use crate::terminal::output::print_object;
 /// Room for the most records, with some other columns.
 const INPUT_BYTES_MAX: usize = 256 << 20;
 
-const DRY_RUN: &[(&str, &str)] = &[("dry-run", "true")];
-
 pub(super) fn run(
     name: &str,
     condition: Option<&str>,
@@ -37,17 +35,25 @@ pub(super) fn run(
     settings: &Settings,
 ) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
-    let (records, as_of) = if let Some(condition) = condition {
-        runtime()?.block_on(async {
-            let as_of = last_place(&client, name).await?;
-            Ok::<_, Failure>((records_where(&client, name, condition, as_of).await?, as_of))
-        })?
-    } else {
-        (records()?, runtime()?.block_on(last_place(&client, name))?)
+    let ask = |records: &[u64], as_of| {
+        runtime()?.block_on(dry_run(&Client::new(server, settings)?, name, records, as_of))
     };
-    // An older daemon cannot say this. Any other failure shows again in the erasure itself.
-    if let Some(effect) = runtime()?.block_on(effect_on_log(&Client::new(server, settings)?, name, &records))
+    // The first place vouches for the numbers while they are chosen, and the second one from then on.
+    let before = ask(&[], None)?.and_then(|answer| answer.place());
+    let records = condition
+        .map_or_else(records, |condition| runtime()?.block_on(records_where(&client, name, condition)))?;
+    let answer = ask(&records, before)?;
+    let as_of = answer.as_ref().and_then(Erasing::place).or(before);
+    // A record that came after the first place may have been lost again without a trace there.
+    if let Some((before, after)) = before.zip(as_of)
+        && before.timeline() != after.timeline()
+        && records.iter().any(|record| *record > before.id.get())
     {
+        let what =
+            format!("the newest records of {name} may have got other numbers meanwhile: choose them again");
+        return Err(Failure::new(Exit::Error, what));
+    }
+    if let Some(effect) = answer.and_then(|answer| effect_on_log(name, &answer)) {
         client.notes.say(&effect);
     }
     if !is_confirmed {
@@ -62,26 +68,32 @@ pub(super) fn run(
 async fn post<T: DeserializeOwned>(
     client: &Client,
     name: &str,
-    records: &[u64],
-    query: &[(&str, &str)],
+    (records, as_of): (&[u64], Option<Place>),
+    switches: &[(&str, &str)],
 ) -> Outcome<T> {
-    let body = serde_json::to_vec(records).unwrap_or_default();
-    let request = || client.request(Method::POST, &[name, "erasures"], query);
+    let (body, as_of) =
+        (serde_json::to_vec(records).unwrap_or_default(), as_of.map(|place| place.to_string()));
+    let query: Vec<_> =
+        as_of.iter().map(|place| ("as-of", place.as_str())).chain(switches.iter().copied()).collect();
+    let request = || client.request(Method::POST, &[name, "erasures"], &query);
     client.ask(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
 }
 
-/// Returns the place by which the daemon notices later that numbers have gone to other records.
-async fn last_place(client: &Client, name: &str) -> Outcome<Option<Place>> {
-    match post::<Erasing>(client, name, &[], DRY_RUN).await {
-        Ok(answer) => Ok(answer.as_of.and_then(|place| place.parse().ok())),
-        // An older daemon knows no dry run.
+async fn dry_run(
+    client: &Client,
+    name: &str,
+    records: &[u64],
+    as_of: Option<Place>,
+) -> Outcome<Option<Erasing>> {
+    match post(client, name, (records, as_of), &[("dry-run", "true")]).await {
+        // An older daemon knows no dry run. Any other such refusal shows again in the erasure itself.
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
-        Err(failure) => Err(failure),
+        answer => answer.map(Some),
     }
 }
 
-async fn effect_on_log(client: &Client, name: &str, records: &[u64]) -> Option<String> {
-    let Erasing { is_log_kept, others_leaving_log, .. } = post(client, name, records, DRY_RUN).await.ok()?;
+fn effect_on_log(name: &str, answer: &Erasing) -> Option<String> {
+    let Erasing { is_log_kept, others_leaving_log, .. } = *answer;
     if is_log_kept {
         return Some(format!(
             "the log of {name} has the cleanup-policy compact, so it keeps these records, and consumers still get them"
@@ -93,12 +105,7 @@ async fn effect_on_log(client: &Client, name: &str, records: &[u64]) -> Option<S
     ))
 }
 
-async fn records_where(
-    client: &Client,
-    name: &str,
-    condition: &str,
-    as_of: Option<Place>,
-) -> Outcome<Vec<u64>> {
+async fn records_where(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
     // SQL also finds a table by a name that is only like its stream's.
     let _exists: StreamRow = client.get(&[name]).await?;
     let refuse = |why: &str| {
@@ -112,22 +119,22 @@ async fn records_where(
         cells(client, &sql).await.map(|(_, rows)| rows).map_err(|failure| {
             // The place would count the text around the condition too.
             let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
+            let cause = cause
+                .replace("the query cannot go on with WHEN", "the condition is not one whole expression");
             Failure { message: format!("nothing was erased: {cause}"), ..failure }
         })
     };
-    // The place vouches for no later record.
-    let bound = as_of.map(|place| format!("AND _record <= {}", place.id.get())).unwrap_or_default();
-    // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
-    let rows = ask(format!(
-        "SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END {bound} LIMIT {}",
-        ERASED_MAX + 1
-    ))
-    .await?;
     // SQL takes each number but 0 for true, so a comparison that was forgotten would erase nearly everything.
     let kinds = ask(format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1")).await?;
     if kinds.iter().flatten().flatten().any(|kind| kind != "Boolean") {
         return Err(refuse("the condition gives a value, and not true or false"));
     }
+    // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
+    let rows = ask(format!(
+        "SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {}",
+        ERASED_MAX + 1
+    ))
+    .await?;
     let records: Vec<u64> = rows.iter().filter_map(|row| row.first()?.as_ref()?.parse().ok()).collect();
     match records.len() {
         0 => Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased")),
@@ -161,12 +168,11 @@ fn erase(
     server: &ServerArguments,
     settings: &Settings,
 ) -> Outcome<Exit> {
-    let (client, as_of) = (Client::new(server, settings)?, as_of.map(|place| place.to_string()));
-    let query: Vec<_> = as_of.iter().map(|place| ("as-of", place.as_str())).collect();
+    let client = Client::new(server, settings)?;
     let report = runtime()?.block_on(async {
         let mut meter = Meter::new(&client.notes, "erasing");
         loop {
-            let mut report: Whole<Erasing> = post(&client, name, records, &query).await?;
+            let mut report: Whole<Erasing> = post(&client, name, (records, as_of), &[]).await?;
             let opened_ms = report.known.opened_ms;
             // The log usually follows at once, and is worth the wait.
             while report.known.failure.is_none()
@@ -201,6 +207,10 @@ fn erase(
 }
 
 impl Erasing {
+    fn place(&self) -> Option<Place> {
+        self.as_of.as_ref()?.parse().ok()
+    }
+
     fn is_leaving_log(&self) -> bool {
         self.in_log > 0 && self.log_waits_for.is_none()
     }

@@ -100,16 +100,14 @@ pub(super) async fn erase(
     let name = stream.unwrap_or_default();
     let (stream, named) = (api.streams().get(&name), records.clone());
     let others_leaving_log = blocking(move || Ok(stream?.others_leaving_with(&named)?)).await;
+    let as_of = as_of.map(|at| at.0);
     if is_on(dry_run.as_ref()) {
-        if as_of.is_some() {
-            return Err(Problem::invalid("a dry run gives as-of, and takes none".to_owned()));
-        }
         let (stream, others_leaving_log) = (api.streams().get(&name)?, others_leaving_log?);
         let erasing = stream.erasing().await?;
-        let as_of = blocking(move || Ok(stream.last_place()?)).await?.map(|place| place.to_string());
+        let as_of = blocking(move || Ok(stream.last_place(as_of)?)).await?.map(|place| place.to_string());
         return Ok(Json(ErasingReport { others_leaving_log, as_of, ..erasing.into() }));
     }
-    let erasing = api.streams().change(To::Name(&name), Erase(records, as_of.map(|at| at.0))).await?;
+    let erasing = api.streams().change(To::Name(&name), Erase(records, as_of)).await?;
     Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))
 }
 
