@@ -5,6 +5,7 @@ import os
 import pty
 import signal
 import subprocess
+import time
 import typing
 from collections.abc import Iterator
 
@@ -146,6 +147,8 @@ def test_a_pin_that_the_store_interrupts_says_that_it_goes_on_and_is_shown(membe
     first.way.fault = lambda method, path: (404, "") if method == "PUT" and "/chunks/" in path else None
     assert "has noted the pin" in first.run("stream", "pin", "a", "n", "text", code=6).stderr
     assert "the pin of n as text is under way" in first.run("stream", "show", "a").stdout
+    # The daemon looks at a table two seconds after a change, and at a quiet one only once a minute.
+    time.sleep(4)
     first.way.fault = lambda *_: None
     until(lambda: first.ask("/v1/streams/a")["notes"] == [], "the pin has ended")
     assert values(first) == ["1", "2"]

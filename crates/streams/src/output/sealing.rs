@@ -88,8 +88,8 @@ impl Output {
             let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
             let bytes = unsealed_bytes(plan, &log, sealed);
             locked(&self.seen).work.get_or_insert((self.now(), bytes));
-            if !started.has_stepped {
-                let rewritten = rewritten_bytes(&started.tables, &log);
+            let rewritten = (!started.has_stepped).then(|| rewritten_bytes(&started.tables, &log));
+            if let Some(rewritten) = rewritten {
                 locked(&self.seen)
                     .work
                     .iter_mut()
@@ -99,6 +99,10 @@ impl Output {
             self.source().expect_may_seal()?;
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
+            if rewritten > Some(0) {
+                // Nothing else tells a quiet table of its pin. After a failure, the next look at it finds that.
+                drop(started.tables.live.refresh(&log));
+            }
         }
         let source = self.settings().source;
         match &step {
