@@ -9,8 +9,10 @@ import socketserver
 import subprocess
 import tempfile
 import warnings
+from collections.abc import Iterator
 
 import pytest
+from moto.s3.models import s3_backends
 
 import real_chunks
 from hold import Hold
@@ -87,6 +89,13 @@ def origin(place):
     server = Origin(place / "origin.log")
     yield server
     server.close()
+
+
+@pytest.fixture(autouse=True)
+def empty_moto() -> Iterator[None]:
+    """All servers of moto in a process share their objects, so a test would find those of the tests before it."""
+    yield
+    s3_backends.reset()
 
 
 @pytest.fixture
