@@ -50,3 +50,5 @@ def test_force_does_not_remove_final_records(log: ServedLog) -> None:
     for force in ([], ["--force"]):
         refused = log.run("truncate", "--after", 7, *force, code=1).stderr
         assert "are final" in refused and "--force" not in refused, refused
+    refused = log.serve().ask("/v1/log/truncate?last=7&force=true", 409, "POST")
+    assert refused["code"] == "conflict" and "are final" in refused["detail"]

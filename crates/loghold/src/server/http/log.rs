@@ -319,6 +319,9 @@ pub(super) async fn truncate(
 fn trimmed(changed: Result<streams::Trimmed, streams::Error>) -> Result<Json<Trimmed>, Problem> {
     match changed {
         Ok(trimmed) => Ok(Json(trimmed.into())),
+        Err(streams::Error::Log(error @ rtrans::Error::Finalized { .. })) => {
+            Err(Problem::new("conflict", error.to_string()))
+        }
         // These calls have the codes of their commands.
         Err(error @ streams::Error::Log(_)) => Err(Failure::of_truncate(error).into()),
         Err(error) => Err(error.into()),
