@@ -16,6 +16,7 @@ from hold import RUN_SECONDS_MAX, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from test_journal import AWAY, by_sql
 from test_named_streams import send
+from test_upkeep import AT_ONCE, folders, seal_each
 
 
 @contextlib.contextmanager
@@ -100,14 +101,34 @@ def test_an_erasure_takes_the_rows_that_it_has_asked_about_after_a_restart(idle:
     assert idle.run("query", "-o", "raw", "SELECT n FROM a ORDER BY n").stdout.split() == ["2", "3"]
 
 
-@pytest.mark.parametrize("words", [("erase", "a", "--where", "n = 1"), ("rm", "a")], ids=["erase", "rm"])
+@pytest.mark.parametrize("words", [("erase", "a", "--where", "n = 1"), ("rm", "a"), ("set", "a", "expire=1s")], ids=["erase", "rm", "set"])
 def test_a_yes_does_not_reach_a_stream_that_was_made_again(daemon: Daemon, words: tuple[str, ...]) -> None:
     send(daemon, "a", 1)
+    until(lambda: daemon.ask("/v1/streams/a?expire=1s&dry-run", method="PATCH")["rows_removed_max"] == 1, "the row is a second old")
     with asking(daemon, "stream", *words) as command:
         daemon.run("stream", "rm", "a", "--yes")
         send(daemon, "a", 7)
     assert ended(command)[0] == 1
     assert daemon.run("query", "-o", "raw", "SELECT n FROM a").stdout.split() == ["7"]
+
+
+@pytest.mark.parametrize("of", ["stream", "store"])
+def test_a_yes_accepts_only_the_loss_that_was_asked_about(idle: Daemon, of: str) -> None:
+    idle.serve(*AT_ONCE)
+    seal_each(idle, "a", {"n": 1}, {"n": 2}, {"n": 3})
+    words = ("stream", "accept-loss", "a") if of == "stream" else ("store", "accept-loss", idle.ask("/v1/streams/a")["store"])
+    if of == "store":
+        idle.kill()
+    first, second = (folder / "records.parquet" for folder in folders(idle, "a")[:2])
+    first.unlink()
+    with asking(idle, *words) as command:
+        aside = second.rename(idle.place / "aside")
+    code, said = ended(command)
+    assert code == 1 and "the loss has changed" in said
+    aside.rename(second)
+    with asking(idle, *words) as command:
+        pass
+    assert ended(command)[0] == 0 and second.exists()
 
 
 @pytest.mark.parametrize("change", ["made again", "newest record replaced"])

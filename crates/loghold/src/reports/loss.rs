@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use streams::Losses;
 
 use crate::args::OutputFormat;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{Exit, Failure, Outcome};
 use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
@@ -30,7 +30,7 @@ pub(crate) struct LossReport {
     damaged_records: Vec<[u64; 2]>,
 }
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 struct LostChunk {
     first_record: u64,
     last_record: u64,
@@ -79,8 +79,24 @@ impl LossReport {
         self.broken_chain.is_none() && self.chunks.is_empty() && self.damaged_records.is_empty()
     }
 
-    /// Asks the user whether the loss is to be accepted.
-    pub(crate) fn confirm(&self) -> Outcome<()> {
+    /// Asks the user whether the loss is to be accepted. A person may take long to answer, so the yes counts only if
+    /// `look` then finds the same loss.
+    pub(crate) fn confirm(&self, look: impl FnOnce() -> Outcome<LossReport>) -> Outcome<()> {
+        confirm(&self.action())?;
+        let now = look()?;
+        if (&now.broken_chain, &now.chunks, &now.damaged_records)
+            != (&self.broken_chain, &self.chunks, &self.damaged_records)
+        {
+            return Err(Failure::new(
+                Exit::Error,
+                "nothing was given up: the loss has changed since the question",
+            )
+            .hint("run the command again to see what is lost now"));
+        }
+        Ok(())
+    }
+
+    fn action(&self) -> String {
         let mended: u64 = self.chunks.iter().map(|chunk| chunk.rows_mended).sum();
         let lost =
             || self.chunks.iter().filter(|chunk| chunk.rows_mended == 0 || chunk.rows_mended < chunk.rows);
@@ -98,7 +114,7 @@ impl LossReport {
             (!given_up.is_empty()).then(|| format!("give up {} for good", given_up.join(", and "))),
         ];
         let steps: Vec<String> = steps.into_iter().flatten().collect();
-        confirm(&format!("{}, and keep {}", steps.join(", "), counted(self.chunks_left, "chunk")))
+        format!("{}, and keep {}", steps.join(", "), counted(self.chunks_left, "chunk"))
     }
 
     pub(crate) fn print(&self, format: OutputFormat) -> Outcome<Exit> {

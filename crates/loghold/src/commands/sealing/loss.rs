@@ -24,11 +24,12 @@ pub(super) fn accept(url: &str, settings: &Settings) -> Outcome<Exit> {
 
 pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
-    let found = LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?);
+    let look = || Ok(LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?));
+    let found = look()?;
     if found.is_empty() {
         return found.print(settings.format);
     }
-    found.confirm().and_then(|()| accept(url, settings))
+    found.confirm(look).and_then(|()| accept(url, settings))
 }
 
 fn failure(error: Error) -> Failure {

@@ -14,11 +14,12 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 }
 
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let found = ask(&Method::GET, name, server, settings)?;
+    let look = || ask(&Method::GET, name, server, settings);
+    let found = look()?;
     if found.is_empty() {
         return found.print(settings.format);
     }
-    found.confirm().and_then(|()| run(name, server, settings))
+    found.confirm(look).and_then(|()| run(name, server, settings))
 }
 
 fn ask(method: &Method, name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<LossReport> {

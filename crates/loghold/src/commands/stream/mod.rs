@@ -9,6 +9,7 @@ pub(crate) mod list;
 mod loss;
 mod pin;
 pub(crate) mod query;
+mod question;
 mod record_numbers;
 mod report;
 mod resume;

@@ -8,10 +8,10 @@ use serde_json::Value;
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
+use crate::commands::stream::question::confirm_for;
 use crate::commands::stream::report::Stream;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
-use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
@@ -23,16 +23,11 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 
 /// Asks the user first. Without a terminal there is nobody to ask, so nothing is removed.
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let look = || runtime()?.block_on(Client::new(server, settings)?.get::<Stream>(&[name]));
-    let Stream { row, id, .. } = look()?;
-    let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
-    confirm(&format!("remove the stream {name} and the table {} with {rows} for good", row.table))?;
-    if id.is_some() && look()?.id != id {
-        return Err(Failure::new(
-            Exit::Error,
-            format!("nothing was removed: {name} is another stream by now"),
-        ));
-    }
+    let action = |Stream { row, .. }: &Stream| {
+        let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
+        format!("remove the stream {name} and the table {} with {rows} for good", row.table)
+    };
+    confirm_for(name, action, server, settings)?;
     run(name, server, settings)
 }
 

@@ -7,10 +7,10 @@ use streams::Setting;
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::Client;
+use crate::commands::stream::question::confirm_for;
 use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
 use crate::reports::settings::{SetReport, SettingReport};
-use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
 pub(super) fn run(
@@ -28,7 +28,8 @@ pub(super) fn run(
     };
     let rows = if yes { 0 } else { ask(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
-        confirm(&format!("remove up to {} of {name} for good", counted(rows, "row")))?;
+        let action = format!("remove up to {} of {name} for good", counted(rows, "row"));
+        confirm_for(name, |_| action, server, settings)?;
     }
     let report = ask((yes || rows > 0).then_some("yes"))?;
     print_object(settings.format, &report, || {
