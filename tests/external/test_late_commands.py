@@ -5,6 +5,7 @@ import os
 import pty
 import signal
 import subprocess
+import threading
 import time
 import typing
 from collections.abc import Iterator
@@ -110,6 +111,31 @@ def test_a_yes_does_not_reach_a_stream_that_was_made_again(daemon: Daemon, words
         send(daemon, "a", 7)
     assert ended(command)[0] == 1
     assert daemon.run("query", "-o", "raw", "SELECT n FROM a").stdout.split() == ["7"]
+
+
+def test_a_removal_that_is_repeated_does_not_reach_the_next_stream_of_its_name(members: list[Member]) -> None:
+    first, is_removing, may_answer = members[0], threading.Event(), threading.Event()
+    first.join()
+    send(first, "a", 1)
+
+    def stall(*_: str) -> None:
+        if not (first.place / "data/streams/a").exists():
+            is_removing.set()
+            may_answer.wait(RUN_SECONDS_MAX)
+
+    first.way.fault = stall
+    with subprocess.Popen([first.binary, "stream", "rm", "a", "--yes"], env=first.environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as command:
+        assert is_removing.wait(RUN_SECONDS_MAX)
+        command.send_signal(signal.SIGSTOP)
+        try:
+            first.kill()
+            may_answer.set()
+            first.join()
+            send(first, "a", 7)
+        finally:
+            command.send_signal(signal.SIGCONT)
+        code, said = ended(command)
+    assert (values(first), code) == ([7], 0) and "trying again" in said
 
 
 @pytest.mark.parametrize("of", ["stream", "store"])

@@ -32,7 +32,7 @@ pub use condition::{Concern, Condition};
 pub use crash::unless_crashed;
 pub use door::consumers::{Commit, CommitGroup, Committed, ForgetGroup, Join, Leave, StoreMembers};
 pub use door::log::KeepForNow;
-pub use door::streams::{Make, Remove, Set};
+pub use door::streams::{Make, Remove, RemoveOnly, Set};
 pub use door::tables::{AcceptLoss, CancelPins, Erase, Furnish, Resume};
 pub use door::{Change, Needs, Pass, To};
 pub use error::{Answer, Error};

@@ -49,6 +49,9 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 34] = [
     ("disk_full", 507, Some(Exit::DiskFull), "The disk is full"),
 ];
 
+/// Stands for the id of a stream that an earlier program has made. Each stream that is made now has another one.
+pub(crate) const NO_ID: &str = "none";
+
 /// The result of an append.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Appended {

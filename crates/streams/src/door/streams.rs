@@ -22,6 +22,10 @@ pub struct Set(pub Vec<Setting>, pub Consent);
 #[derive(Clone, Copy, Debug)]
 pub struct Remove;
 
+/// Like [`Remove`], for the stream with this id alone. So a repetition cannot reach the next stream of the same name.
+#[derive(Clone, Debug)]
+pub struct RemoveOnly(pub Option<String>);
+
 impl Change for Make {
     type Done = ();
 
@@ -75,5 +79,27 @@ impl Change for Remove {
 
     fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
         ready(Ok(async move { pass.streams.remove(pass.stream()?.clone()).await }.boxed()))
+    }
+}
+
+impl Change for RemoveOnly {
+    type Done = ();
+
+    fn needs(&self) -> Needs {
+        Remove.needs()
+    }
+
+    fn check(&self, stream: Option<&Stream>) -> Result<(), Error> {
+        match stream {
+            Some(other) if other.about()?.id != self.0 => Err(Error::NoStream(format!(
+                "there is no stream {} with this id: it is another one by now",
+                other.name()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        Remove.begin(pass)
     }
 }

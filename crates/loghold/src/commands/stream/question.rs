@@ -9,13 +9,13 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::runtime;
 use crate::terminal::confirm::confirm;
 
-/// Asks whether to do what `action` says about the stream.
+/// Asks whether to do what `action` says about the stream. Returns the stream that the yes is for.
 pub(super) fn confirm_for(
     name: &str,
     action: impl FnOnce(&Stream) -> String,
     server: &ServerArguments,
     settings: &Settings,
-) -> Outcome<()> {
+) -> Outcome<Stream> {
     let look = || runtime()?.block_on(Client::new(server, settings)?.get::<Stream>(&[name]));
     let before = look()?;
     confirm(&action(&before))?;
@@ -25,5 +25,5 @@ pub(super) fn confirm_for(
             format!("nothing was removed: {name} is another stream by now"),
         ));
     }
-    Ok(())
+    Ok(before)
 }

@@ -1,9 +1,11 @@
 //! `loghold stream rm`: removes a stream with its records and its table. `loghold stream rm-consumer` removes
 //! one of its consumers.
 
+use std::cell::Cell;
+
 use quantity::counted;
 use reqwest::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
@@ -12,13 +14,11 @@ use crate::commands::stream::question::confirm_for;
 use crate::commands::stream::report::Stream;
 use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
+use crate::reports::protocol::NO_ID;
 use crate::terminal::output::print_object;
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let removed: Value = runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name], &[])))?;
-    client.notes.say("backups keep their copies, and so do machines that keep chunks of its store");
-    print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
+    remove(name, None, server, settings)
 }
 
 /// Asks the user first. Without a terminal there is nobody to ask, so nothing is removed.
@@ -27,8 +27,36 @@ pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &
         let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
         format!("remove the stream {name} and the table {} with {rows} for good", row.table)
     };
-    confirm_for(name, action, server, settings)?;
-    run(name, server, settings)
+    remove(name, confirm_for(name, action, server, settings)?.id, server, settings)
+}
+
+/// Removes the stream with this id, or else the one that has the name now. No repetition of the request reaches a later one.
+fn remove(name: &str, id: Option<String>, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+    let (client, runtime, sent) = (Client::new(server, settings)?, runtime()?, Cell::new(0));
+    let id = id.or(runtime.block_on(id_of(&client, name))?);
+    let request = || {
+        sent.set(sent.get() + 1);
+        client.request(Method::DELETE, &[name], id.as_deref().map(|id| ("id", id)).as_slice())
+    };
+    let was_there = id.as_deref().is_some_and(|id| id != NO_ID);
+    let removed: Value = match runtime.block_on(client.ask(request)) {
+        // The answer to an earlier try is lost.
+        Err(gone) if gone.exit == Exit::NotFound && was_there && sent.get() > 1 => json!({ "removed": name }),
+        answer => answer?,
+    };
+    client.notes.say("backups keep their copies, and so do machines that keep chunks of its store");
+    print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
+}
+
+/// `None` if the daemon is an older one, which knows no ids.
+async fn id_of(client: &Client, name: &str) -> Outcome<Option<String>> {
+    match client.ask::<Value>(|| client.request(Method::DELETE, &[name], &[("dry-run", "true")])).await {
+        Ok(answer) => Ok(answer.get("id").and_then(Value::as_str).map(str::to_owned)),
+        // The removal itself reports that, once the bucket has the end of an earlier one.
+        Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
+        Err(failure) if failure.exit == Exit::Usage => Ok(None),
+        Err(failure) => Err(failure),
+    }
 }
 
 pub(super) fn consumer(

@@ -3,9 +3,10 @@
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{CancelPins, Erasing, Remove, Resume, Stream, To};
+use streams::{CancelPins, Erasing, Remove, RemoveOnly, Resume, Stream, To};
 
 use crate::process::secrets::without_secrets;
+use crate::reports::protocol::NO_ID;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::http::api::Api;
@@ -89,6 +90,18 @@ pub(super) struct ColumnReport {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Removed {
     removed: String,
+    /// The id of the stream, in the answer to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Removing {
+    /// Give the id of the stream, and remove nothing
+    dry_run: Option<Switch>,
+    /// Remove only the stream with this id, so that a repeated request cannot reach the next one of the same name
+    id: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -241,10 +254,18 @@ pub(super) async fn resume(call: Call, _: Nothing) -> Result<Json<Resumed>, Prob
     Ok(Json(Resumed { was_paused: call.api.streams().change(To::Name(name_in(&call)), Resume).await? }))
 }
 
-pub(super) async fn remove(call: Call, _: Nothing) -> Result<Json<Removed>, Problem> {
-    call.api.streams().change(To::Name(name_in(&call)), Remove).await?;
-    call.api.daemon.refusals.forget(name_in(&call));
-    Ok(Json(Removed { removed: name_in(&call).to_owned() }))
+pub(super) async fn remove(call: Call, Removing { dry_run, id }: Removing) -> Result<Json<Removed>, Problem> {
+    let (streams, name) = (call.api.streams(), name_in(&call));
+    if is_on(dry_run.as_ref()) {
+        let id = streams.get(name)?.about()?.id.unwrap_or_else(|| NO_ID.to_owned());
+        return Ok(Json(Removed { removed: name.to_owned(), id: Some(id) }));
+    }
+    match id {
+        Some(id) => streams.change(To::Name(name), RemoveOnly((id != NO_ID).then_some(id))).await?,
+        None => streams.change(To::Name(name), Remove).await?,
+    }
+    call.api.daemon.refusals.forget(name);
+    Ok(Json(Removed { removed: name.to_owned(), id: None }))
 }
 
 fn name_in(call: &Call) -> &str {
