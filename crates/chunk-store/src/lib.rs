@@ -36,6 +36,7 @@ mod epoch;
 mod error;
 mod folder_place;
 mod history;
+mod insistence;
 mod inspection;
 mod ledger;
 mod manifest;
@@ -54,6 +55,7 @@ pub use background::spawn_store_work;
 pub use chain::ManifestChain;
 pub use epoch::Epoch;
 pub use error::{Error, Halt};
+pub use insistence::Insisting;
 pub use inspection::{Begun, Inspection, Problem, Problems, inspect, repair};
 pub use manifest::{ChunkId, FileEntry, FileKind, Manifest, chunk_folder};
 /// The library whose clients [`Store::of_client`] takes.

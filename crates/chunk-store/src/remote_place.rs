@@ -15,6 +15,7 @@ use url::Url;
 use crate::answer::Answer;
 use crate::background::Background;
 use crate::error::Error;
+use crate::insistence::Insistence;
 use crate::place::{Created, Dated, Place};
 use crate::store::Reach;
 
@@ -43,6 +44,7 @@ pub(crate) struct RemotePlace {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
     answer_max: Duration,
+    insistence: Insistence,
     /// Runs the requests, while the calling thread waits.
     runtime: Background,
 }
@@ -54,7 +56,7 @@ impl fmt::Debug for RemotePlace {
 }
 
 impl RemotePlace {
-    pub(crate) fn open(url: &Url, reach: &Reach) -> Result<RemotePlace, Error> {
+    pub(crate) fn open(url: &Url, reach: &Reach, insistence: Insistence) -> Result<RemotePlace, Error> {
         let mut shown = url.clone();
         let _has_none = shown.set_password(None);
         let wrong = |what: &str| Error::plan("store", format!("{shown}: {what}"));
@@ -80,7 +82,7 @@ impl RemotePlace {
         };
         let store = Settings::from_environment().open(url.scheme(), bucket, access);
         let place = RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)?;
-        Ok(RemotePlace { answer_max: reach.answer_max.unwrap_or(ANSWER_MAX), ..place })
+        Ok(RemotePlace { answer_max: reach.answer_max.unwrap_or(ANSWER_MAX), insistence, ..place })
     }
 
     /// Returns the place below the path of a URL, with a client that is already open.
@@ -93,6 +95,7 @@ impl RemotePlace {
             store,
             prefix,
             answer_max: ANSWER_MAX,
+            insistence: Insistence::default(),
             runtime: Background::shared().map_err(failed)?,
         })
     }
@@ -125,18 +128,19 @@ impl RemotePlace {
         Ok(names)
     }
 
-    /// Sends a request that does no harm if it arrives twice, and sends it again if its connection ends.
+    /// Sends a request that does no harm if it arrives twice, and sends it again if its connection ends, or while a job insists.
     fn ask<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
         request: impl Fn() -> F,
     ) -> object_store::Result<T> {
-        for _ in 1..SENDS_MAX {
+        let (mut sends, mut waits) = (1, self.insistence.of_request());
+        loop {
             match self.runtime.block_on(request()) {
-                Err(error) if Answer::of(&error) == Answer::Cut => {}
+                Err(error) if Answer::of(&error) == Answer::Cut && sends < SENDS_MAX => sends += 1,
+                Err(error) if is_outage(&error) && waits() => {}
                 answer => return answer,
             }
         }
-        self.runtime.block_on(request())
     }
 
     /// Returns `Ok` if the store itself says that the object is not there.
@@ -231,6 +235,7 @@ impl Place for RemotePlace {
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
         let (path, mut cuts, mut conflicts) = (self.path(name), 0, 0);
+        let mut waits = self.insistence.of_request();
         loop {
             let put = self.store.put_opts(&path, PutPayload::from(bytes.clone()), PutMode::Create.into());
             let Err(error) = self.runtime.block_on(self.bounded(bytes.len() as u64, put)) else {
@@ -243,6 +248,8 @@ impl Place for RemotePlace {
                     thread::park_timeout(CONFLICT_PAUSE * (1 << conflicts));
                     conflicts += 1;
                 }
+                // The store may have taken it all the same.
+                _ if is_outage(&error) && waits() => cuts = cuts.max(1),
                 _ => return Err(failed("create", name, &error)),
             }
             // Only a request without an answer can have been the one that won.
@@ -340,6 +347,12 @@ impl Place for RemotePlace {
         let what = format!("remove {directory}: the store still lists objects that it was told to remove");
         Err(Error::Store { what, is_transient: true })
     }
+}
+
+/// Returns whether the store has given no answer of its own to a request, and may give one later.
+fn is_outage(error: &object_store::Error) -> bool {
+    !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
+        && Reason::of(error).is_transient()
 }
 
 fn failed(what: &str, name: &str, error: &object_store::Error) -> Error {

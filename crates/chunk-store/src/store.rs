@@ -15,6 +15,7 @@ use crate::disk_place::DiskPlace;
 use crate::epoch::Epoch;
 use crate::error::Error;
 use crate::folder_place::FolderPlace;
+use crate::insistence::{Insistence, Insisting};
 use crate::manifest::{
     FileEntry, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of,
 };
@@ -40,6 +41,7 @@ pub struct Store {
     reach: Option<Reach>,
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
+    insistence: Insistence,
 }
 
 /// How to reach a store. The rest comes from the environment.
@@ -90,6 +92,10 @@ impl Store {
     /// # Errors
     /// Those of [`Store::open`]; [`Error::Plan`] also for a certificate file that cannot be used.
     pub fn open_by(url: &str, reach: &Reach) -> Result<Store, Error> {
+        Store::open_sharing(url, reach, Insistence::default())
+    }
+
+    fn open_sharing(url: &str, reach: &Reach, insistence: Insistence) -> Result<Store, Error> {
         let parsed = Url::parse(url).map_err(|error| {
             Error::plan(
                 "store",
@@ -105,9 +111,9 @@ impl Store {
             let failed = |error: io::Error| Error::Store { what: error.to_string(), is_transient: false };
             Arc::new(DiskPlace::new(Disk::open(&path).map_err(failed)?))
         } else {
-            Arc::new(RemotePlace::open(&parsed, reach)?)
+            Arc::new(RemotePlace::open(&parsed, reach, insistence.clone())?)
         };
-        Ok(Store { reach: Some(reach.clone()), ..Store::of(url, place) })
+        Ok(Store { reach: Some(reach.clone()), insistence, ..Store::of(url, place) })
     }
 
     /// Opens the store at a URL for reading. A directory that does not exist is not created, and counts as
@@ -132,7 +138,13 @@ impl Store {
 
     /// Returns a store with the caller's own place. The URL is only for display.
     pub fn of(url: &str, place: Arc<dyn Place>) -> Store {
-        Store { url: url.trim_end_matches('/').into(), reach: None, place, copies: None }
+        Store {
+            url: url.trim_end_matches('/').into(),
+            reach: None,
+            place,
+            copies: None,
+            insistence: Insistence::default(),
+        }
     }
 
     /// Returns the store below the path of a URL, with the caller's own client and its credentials.
@@ -156,7 +168,10 @@ impl Store {
     #[must_use]
     pub fn below(&self, folder: &str) -> Store {
         let place = FolderPlace { whole: Arc::clone(&self.place), folder: folder.to_owned() };
-        Store::of(&format!("{}/{folder}", self.url), Arc::new(place))
+        Store {
+            insistence: self.insistence.clone(),
+            ..Store::of(&format!("{}/{folder}", self.url), Arc::new(place))
+        }
     }
 
     /// Returns the same store for a caller who would rather ask again than wait for longer than this. A store that was not
@@ -166,7 +181,16 @@ impl Store {
     /// Those of [`Store::open`].
     pub fn with_patience(&self, answer_max: Duration) -> Result<Store, Error> {
         let reach = self.reach.clone().map(|reach| Reach { answer_max: Some(answer_max), ..reach });
-        reach.map_or_else(|| Ok(self.clone()), |reach| Store::open_by(&self.url, &reach))
+        reach.map_or_else(
+            || Ok(self.clone()),
+            |reach| Store::open_sharing(&self.url, &reach, self.insistence.clone()),
+        )
+    }
+
+    /// Lets requests wait through a short outage, also those of the stores that were made from this one. It has an effect
+    /// only on a bucket that was opened by its URL.
+    pub fn insist(&self) -> Insisting {
+        self.insistence.begin()
     }
 
     /// Reads the files of chunks from copies where there are some.

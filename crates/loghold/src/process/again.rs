@@ -8,7 +8,7 @@ use crate::process::exit::Failure;
 /// A daemon sets this for itself.
 const OVERTAKEN: &str = "LOGHOLD_OVERTAKEN";
 
-/// Returns whether this process has had its namespace, and has lost it.
+/// Returns whether this process has had its namespace, and has lost it, or has failed to take it over.
 pub(crate) fn was_overtaken() -> bool {
     std::env::var_os(OVERTAKEN).is_some()
 }

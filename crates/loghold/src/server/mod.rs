@@ -107,15 +107,17 @@ pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
 fn start(runtime: &Runtime) -> Outcome<Exit> {
     let chosen = Arc::new(Chosen::read()?);
     let (may_stand_by, mut stood_by) =
-        match standby::wait(&chosen, runtime, |sockets| report(&chosen, sockets))? {
-            Next::Start { may_stand_by } => (may_stand_by, None),
-            Next::TakeOver(stood_by) => (true, Some(stood_by)),
-            Next::End(exit) => return Ok(exit),
+        match standby::wait(&chosen, runtime, |sockets| report(&chosen, sockets)) {
+            Err(failure) => return standby::after_failure(failure, None, (&chosen, runtime)),
+            Ok(Next::Start { may_stand_by }) => (may_stand_by, None),
+            Ok(Next::TakeOver(stood_by)) => (true, Some(stood_by)),
+            Ok(Next::End(exit)) => return Ok(exit),
         };
     let sockets = stood_by.as_mut().and_then(|stood_by| stood_by.sockets.take());
     let (supervisor, sockets) = match Supervisor::start(Arc::clone(&chosen), sockets, runtime.handle()) {
         Err(failure) if may_stand_by && named::is_of_namespace(&failure) => return Err(begin_again()),
-        started => started?,
+        Err(failure) => return standby::after_failure(failure, stood_by, (&chosen, runtime)),
+        Ok(started) => started,
     };
     let is_handed = sockets.is_handed;
     let ended = runtime.block_on(async {

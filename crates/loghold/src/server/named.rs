@@ -21,6 +21,9 @@ use crate::terminal::notes::Notes;
 /// The name under which engines read the store of the streams.
 pub(super) const BUCKET: &str = "loghold";
 
+/// The hint of a start that has failed for a reason that may pass.
+const AFTER_OUTAGE: &str = "start it again when the store answers";
+
 const API_PORT: u16 = 9700;
 
 /// Where the named streams are. It cannot change while the daemon runs.
@@ -128,8 +131,15 @@ pub(super) fn is_of_namespace(failure: &Failure) -> bool {
     failure.exit == Exit::Locked && failure.message.contains("namespace")
 }
 
+/// Returns whether a start has failed because its store was away.
+pub(super) fn is_of_outage(failure: &Failure) -> bool {
+    failure.hint.as_deref() == Some(AFTER_OUTAGE)
+}
+
 pub(super) fn failure_of_start(error: streams::Error) -> Failure {
+    let is_outage = matches!(error, streams::Error::Tables(sealer::Error::Store { is_transient: true, .. }));
     match Failure::from(error) {
+        away if is_outage => away.hint(AFTER_OUTAGE),
         claimed if is_of_namespace(&claimed) => claimed.hint(
             "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
         ),

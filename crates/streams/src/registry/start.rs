@@ -49,7 +49,12 @@ impl Streams {
             .set(Arc::clone(&site))
             .map_err(|_| Error::Invalid("a daemon has one directory of streams".to_owned()))?;
         self.look_at_room();
-        let is_store_there = self.claim_and_join(&site)?;
+        let needs_store = site.is_taking_over
+            || site.journal.iter().any(|journal| journal.holds_answers() || !journal.was_joined_before());
+        // A store that has never answered may be mistyped. After the claim, no other daemon serves the streams.
+        let insisting =
+            needs_store.then(|| site.tenure.expect_own().map(|()| site.site.store.insist())).transpose()?;
+        let is_store_there = self.claim_and_join(&site, needs_store)?;
         let strays = site.dir.strays()?;
         let is_taking_over = site.is_taking_over || !strays.is_empty();
         if is_taking_over {
@@ -79,6 +84,7 @@ impl Streams {
             Ok(())
         })?;
         site.journal.iter().try_for_each(|journal| self.start_journal(journal))?;
+        drop(insisting);
         for stream in &streams {
             self.start(stream);
         }
@@ -86,14 +92,11 @@ impl Streams {
         Ok(())
     }
 
-    /// Claims the namespace, and gives the directory what the journal has beyond it. Returns false if the store is away, and
+    /// Claims the namespace unless that is done, and gives the directory what the journal has beyond it. Returns false if the store is away, and
     /// the daemon can begin without it.
-    fn claim_and_join(&self, site: &Arc<OpenSite>) -> Result<bool, Error> {
+    fn claim_and_join(&self, site: &Arc<OpenSite>, is_claimed: bool) -> Result<bool, Error> {
         let journal = site.journal.as_ref();
-        if site.is_taking_over
-            || journal.is_some_and(|journal| journal.holds_answers() || !journal.was_joined_before())
-        {
-            site.tenure.expect_own()?;
+        if is_claimed {
             return journal.map_or(Ok(()), Journal::join).map(|()| true);
         }
         if !self.claim_in_time(site)? {

@@ -18,6 +18,7 @@ use crate::site::cards::Cards;
 use crate::site::dir::StreamsDir;
 use crate::site::identity::{Backup, Claimed, Identity, STORE};
 use crate::site::journal::absent::OldFiles;
+use crate::site::journal::has_joined;
 use crate::site::name::SEALER;
 
 /// How often a stream is copied again because its log was trimmed beyond the copy of its table.
@@ -64,25 +65,27 @@ pub fn back_up(
         )));
     }
     let from = StreamsDir::open_to_read(dir)?;
+    expect_streams_here(&from, &claim)?;
+    let cards = store.map(|store| Cards { store: store.clone(), namespace: claim.namespace.clone() });
+    let stored = cards.iter().map(Cards::tables).next().transpose()?.unwrap_or_default();
+    // A store that has never answered may be mistyped.
+    let _insisting = store.map(Store::insist);
     let to = open_empty(to, from.root())?;
     to.save_identity(&Identity { backup: Some(Backup::Unfinished), ..Identity::default() })?;
     let own = Store::on_disk("", to.disk())?.below(STORE);
-    let tables = store
-        .map(|store| [store.clone(), own].map(|store| Cards { store, namespace: claim.namespace.clone() }));
+    let tables = cards.map(|cards| [cards, Cards { store: own, namespace: claim.namespace.clone() }]);
     let copying = Copying { from, to, tables };
-    for (table, card) in copying.from.streams()? {
+    let own = copying.from.streams()?;
+    for table in stored.iter().filter(|table| !own.contains_key(*table)) {
+        if copying.is_only_in_store(table)? {
+            done(left_out(table, "the store has it, and the directory does not"));
+        }
+    }
+    for (table, card) in own {
         // One damaged stream must not keep the others from their backup.
-        let left_out = |why| {
-            Some(BackedUp {
-                name: table.clone(),
-                last_record: 0,
-                bytes: 0,
-                damage: Some(format!("it was left out: {why}")),
-            })
-        };
         let copied = match card.map(|_| copying.copy(&table)) {
-            Err(no) => left_out(no.why),
-            Ok(Err(Error::Superseded(why))) => left_out(why),
+            Err(no) => Some(left_out(&table, &no.why)),
+            Ok(Err(Error::Superseded(why))) => Some(left_out(&table, &why)),
             Ok(copied) => copied?,
         };
         copied.into_iter().for_each(&mut *done);
@@ -94,6 +97,27 @@ pub fn back_up(
         backup: Some(Backup::Finished),
         ..Identity::default()
     })
+}
+
+/// A copy of a directory that is waiting for its streams would look like that of a daemon without any.
+fn expect_streams_here(dir: &StreamsDir, claim: &Claimed) -> Result<(), Error> {
+    let has_journal = claim.store.as_ref().is_some_and(|url| !url.starts_with("file:"));
+    if has_journal && dir.tables()?.is_empty() && !has_joined(dir, claim.number)? {
+        return Err(Error::Invalid(format!(
+            "{} lacks the streams, because its daemon stands by or has not finished a take-over: copy the owner's directory",
+            dir.root().display()
+        )));
+    }
+    Ok(())
+}
+
+fn left_out(table: &str, why: &str) -> BackedUp {
+    BackedUp {
+        name: table.to_owned(),
+        last_record: 0,
+        bytes: 0,
+        damage: Some(format!("it was left out: {why}")),
+    }
 }
 
 fn open_empty(to: &Path, original: &Path) -> Result<StreamsDir, Error> {
@@ -114,6 +138,22 @@ fn open_empty(to: &Path, original: &Path) -> Result<StreamsDir, Error> {
 }
 
 impl Copying {
+    /// A stream enters the directory before the store, and its removal ends in the store first. So the directory is asked
+    /// before and after the store.
+    fn is_only_in_store(&self, table: &str) -> Result<bool, Error> {
+        let Some([cards, _]) = &self.tables else { return Ok(false) };
+        let is_here = || {
+            Ok::<_, Error>(
+                self.from.tables()?.into_iter().chain(self.from.removals()?).any(|own| own == table),
+            )
+        };
+        let is_stored = || match cards.read(table) {
+            Err(Error::Tables(sealer::Error::Damaged { .. })) => Ok(true),
+            read => read.map(|stored| stored.card.is_some_and(|card| !card.is_removed)),
+        };
+        Ok(!is_here()? && is_stored()? && !is_here()?)
+    }
+
     /// `None` if the stream is removed meanwhile.
     fn copy(&self, table: &str) -> Result<Option<BackedUp>, Error> {
         let mut failure =

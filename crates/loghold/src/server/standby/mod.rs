@@ -6,6 +6,7 @@ mod probing;
 mod watching;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use budget::Budget;
 use host::{Clock, Disk};
@@ -13,17 +14,22 @@ use rustix::process::Signal;
 use streams::{Beginning, Door, Standby};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
+use crate::process::again::{begin_overtaken, was_overtaken};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{Signals, StopSignal, end_of};
 use crate::server::access::{Credentials, Sockets};
 use crate::server::chosen::Chosen;
 use crate::server::door::{door_of, own_door_of};
 use crate::server::http::standby::answer;
-use crate::server::named::failure_of_start;
+use crate::server::named::{failure_of_start, is_of_outage};
 use crate::server::standby::watching::Watching;
 use crate::server::to_owner::{Port, Ports, Route, pass_bytes};
 use crate::terminal::notes::Notes;
+
+/// The pause before a start that an outage has stopped begins again.
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// What a daemon does after it has looked at its namespace.
 pub(super) enum Next {
@@ -43,6 +49,8 @@ pub(super) struct StoodBy {
     pub(super) stop: StopSignal,
     /// Whether it has printed its addresses.
     pub(super) has_reported: bool,
+    /// Whether systemd has given it its sockets, and starts it again.
+    is_handed: bool,
     own: Arc<Ports>,
     route: watch::Sender<Route>,
     running: watch::Sender<()>,
@@ -83,6 +91,26 @@ pub(super) fn wait(
     standby.owner().door.iter().try_for_each(|owner| expect_as_guarded(&door, owner))?;
     standby.set_door(door);
     runtime.block_on(stand_by(standby, (chosen, Arc::new(credentials)), sockets, report))
+}
+
+/// Ends a start that has failed. If the cause is an outage, a daemon that has been on duty begins again, because nobody
+/// may be there to start it.
+pub(super) fn after_failure(
+    failure: Failure,
+    stood_by: Option<Box<StoodBy>>,
+    (chosen, runtime): (&Chosen, &Runtime),
+) -> Outcome<Exit> {
+    let was_on_duty =
+        was_overtaken() || stood_by.as_ref().is_some_and(|own| own.has_reported && !own.is_handed);
+    if !(was_on_duty && is_of_outage(&failure)) {
+        return Err(failure);
+    }
+    Notes::new(&chosen.settings).tell(&format!("{}; trying again", failure.message));
+    runtime.block_on(async {
+        let mut stop = stood_by.map_or_else(StopSignal::listen, |own| Ok(own.stop))?;
+        let exit = timeout(AGAIN_AFTER, stop.received()).await.map_err(|_| begin_overtaken())?;
+        Ok(if exit == Exit::Terminated { Exit::Done } else { exit })
+    })
 }
 
 /// A daemon that takes over by itself must not open what its owner has kept closed.
@@ -163,5 +191,14 @@ async fn stand_by(
     drop(watching);
     notes.say("taking the namespace over");
     let own = Arc::new(Ports::of(&own_door_of(chosen, &sockets), chosen));
-    Ok(Next::TakeOver(Box::new(StoodBy { sockets: Some(sockets), stop, has_reported, own, route, running })))
+    let is_handed = sockets.is_handed;
+    Ok(Next::TakeOver(Box::new(StoodBy {
+        sockets: Some(sockets),
+        stop,
+        has_reported,
+        is_handed,
+        own,
+        route,
+        running,
+    })))
 }

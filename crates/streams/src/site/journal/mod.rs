@@ -91,6 +91,11 @@ impl JournalSettings {
     }
 }
 
+/// Returns whether a directory has had the journal's records since it wrote a claim.
+pub(super) fn has_joined(dir: &StreamsDir, claim: u64) -> Result<bool, Error> {
+    Ok(Standing::of(dir)?.end.0 >= claim)
+}
+
 impl Journal {
     /// It asks no store.
     pub(super) fn open(
