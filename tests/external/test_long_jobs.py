@@ -61,13 +61,14 @@ def test_a_standby_outlives_an_outage_in_its_take_over(members: list[Member], th
 
 
 @pytest.mark.waits
-def test_a_backup_goes_on_after_a_short_outage(members: list[Member]) -> None:
+@pytest.mark.parametrize("end", ["", ".parquet"], ids=["first request", "first chunk"])
+def test_a_backup_goes_on_after_a_short_outage(members: list[Member], end: str) -> None:
     first, has_begun = members[0], threading.Event()
     first.join("--seal-after", "1ms")
     send(first, "a", 1, 2)
     until(lambda: first.ask("/v1/streams/a")["chunks"] == 1, "the rows are sealed")
     first.stop()
-    first.way.fault = away_once(lambda _, path: path.endswith(".parquet"), has_begun)
+    first.way.fault = away_once(lambda _, path: path.endswith(end), has_begun)
     first.run("backup", first.place / "data", first.place / "copy")
     assert has_begun.is_set() and any((first.place / "copy").rglob("*.parquet"))
 

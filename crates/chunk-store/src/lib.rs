@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Store`] | the objects of one dataset, in a directory or an object store |
 //! | [`Place`] | the operations that a store needs; implement it to bring your own |
+//! | [`Insisting`] | how a long job waits through a short outage |
 //! | [`Copies`] | copies of sealed files that are closer than the store |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and what each contains |
 //! | [`Summary`] | what a manifest says about the rows of its chunk |

@@ -510,6 +510,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the files of `aws configure`, outside of any data directory",
     },
     Allowed {
+        file: "crates/chunk-store/src/insistence.rs",
+        kinds: &[Locks],
+        reason: "how many jobs want the requests of a store to wait through an outage",
+    },
+    Allowed {
         file: "crates/chunk-store/src/remote_place.rs",
         kinds: &[Clocks],
         reason: "how long a store may be silent",

@@ -473,8 +473,8 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     },
     Allowed {
         file: "crates/loghold/src/server/standby/mod.rs",
-        kinds: &[Spawns],
-        reason: "the listeners of a standby, whose connections outlive it",
+        kinds: &[Spawns, Clocks],
+        reason: "the listeners of a standby, whose connections outlive it; the pause before it tries a take-over again",
     },
     Allowed {
         file: "crates/loghold/src/server/standby/probing.rs",

@@ -27,7 +27,7 @@ pub(crate) fn run(
 ) -> Outcome<Exit> {
     let never = || {
         Failure::new(Exit::NotFound, format!("no daemon has served {}", dir.display()))
-            .hint("the directory of `loghold serve DIR` comes first, and then that of the copy")
+            .hint("the directory of `loghold serve DIR` comes first, and then that of the copy; a standby has no streams to copy")
     };
     let claim = Identity::of(dir)?.and_then(|identity| identity.claim).ok_or_else(never)?;
     let own =

@@ -92,8 +92,8 @@ impl Streams {
         Ok(())
     }
 
-    /// Claims the namespace unless that is done, and gives the directory what the journal has beyond it. Returns false if the store is away, and
-    /// the daemon can begin without it.
+    /// Claims the namespace unless that is done, and gives the directory what the journal has beyond it. Returns false if
+    /// the store is away, and the daemon can begin without it.
     fn claim_and_join(&self, site: &Arc<OpenSite>, is_claimed: bool) -> Result<bool, Error> {
         let journal = site.journal.as_ref();
         if is_claimed {

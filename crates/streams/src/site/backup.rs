@@ -66,10 +66,9 @@ pub fn back_up(
     }
     let from = StreamsDir::open_to_read(dir)?;
     expect_streams_here(&from, &claim)?;
+    let _insisting = store.map(Store::insist);
     let cards = store.map(|store| Cards { store: store.clone(), namespace: claim.namespace.clone() });
     let stored = cards.iter().map(Cards::tables).next().transpose()?.unwrap_or_default();
-    // A store that has never answered may be mistyped.
-    let _insisting = store.map(Store::insist);
     let to = open_empty(to, from.root())?;
     to.save_identity(&Identity { backup: Some(Backup::Unfinished), ..Identity::default() })?;
     let own = Store::on_disk("", to.disk())?.below(STORE);
