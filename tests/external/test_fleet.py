@@ -88,6 +88,12 @@ class Fleet:
         paths = (self.place / name).glob("dataset_id=*/first_block=*")
         return sorted(int(path.name.removeprefix("first_block=")) for path in paths)
 
+    def chunks_in_sign(self, name: str) -> int:
+        """Returns how many chunks a worker has by its last sign of life. The store has to be a directory."""
+        holds = json.loads((self.place / f"store/fleet/workers/{name}.json").read_text())["holds"].get(self.url, "")
+        runs = [[int(end) for end in run.split("-")] for run in holds.split(",") if run]
+        return sum(run[-1] - run[0] + 1 for run in runs)
+
     def copies(self, workers=None):
         """Returns how many living workers have each chunk on their disks."""
         living = workers or [name for name, worker in self.workers.items() if worker.process.poll() is None]
@@ -506,6 +512,8 @@ def test_people_say_what_they_want_once_and_for_all_planners(fleet):
     fleet.run("copies", "2")
     until(lambda: fleet.is_settled("abc"), "there are two again")
     other.kill()
+    # Beside a paused worker, a planner keeps each third copy that a sign of life still names, and that is fetched again.
+    until(lambda: sum(map(fleet.chunks_in_sign, "abc")) == 2 * BLOCKS // 10, "the workers have said that the third copies are gone")
 
     fleet.run("pause", "a")
     until(lambda: fleet.status()["a"]["state"] == "paused", "a planner knows")
