@@ -286,3 +286,18 @@ def test_a_pin_is_cancelled_halfway_and_leaves_no_file(idle: Daemon) -> None:
         idle.kill()
         idle.serve(*AT_ONCE)
         assert sorted(column(idle, "default.a", "n")) == list(range(5)) and troubles(idle) == []
+
+
+@pytest.mark.parametrize("before", [["long"], []], ids=["pinned", "not pinned"])
+def test_a_half_made_pin_that_the_old_type_replaces_keeps_no_erasure_waiting(idle: Daemon, before: list[str]) -> None:
+    with spoiled_bucket(idle) as bucket:
+        idle.serve(*STORE, *AT_ONCE)
+        seal_each(idle, "a", *({"n": number} for number in range(4)))
+        for kind in before:
+            idle.run("stream", "pin", "a", "n", kind)
+        bucket.fault = lambda method, path: (403, "AccessDenied") if method == "PUT" and "/chunks/2-" in path else None
+        idle.run("stream", "pin", "a", "n", "text", code=6)
+        idle.run("stream", "pin", "a", "n", "long")
+        bucket.fault = lambda *_: None
+        idle.run("stream", "erase", "a", "--where", "n = 1", "--yes")
+        assert sorted(column(idle, "default.a", "n")) == [0, 2, 3]

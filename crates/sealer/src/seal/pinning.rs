@@ -18,6 +18,7 @@ use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
+use crate::shape::Pin;
 
 /// Can stop a pin that writes all rows again.
 pub trait PinGuard: fmt::Debug + Send + Sync {
@@ -65,7 +66,7 @@ pub(crate) fn abandon(chain: &mut ManifestChain, clock: &Clock) -> Result<bool, 
 pub(crate) fn apply_pins(
     plan: &Plan,
     chain: &mut ManifestChain,
-    scratch: &Scratch,
+    (scratch, clock): (&Scratch, &Clock),
     guard: Option<&dyn PinGuard>,
 ) -> Result<(), Error> {
     if is_torn(chain) {
@@ -77,6 +78,10 @@ pub(crate) fn apply_pins(
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
         let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.pins().contains(pin)).collect();
         if lacking.is_empty() {
+            // Nobody would finish such a pin, and it keeps epochs, merges and erasures waiting.
+            if is_pin_replaced(chain, &pins)? && !abandon(chain, clock)? {
+                take_back_pin(plan, chain, scratch)?;
+            }
             return Ok(());
         }
         let shape = Arc::make_mut(&mut shaped.shape);
@@ -92,6 +97,20 @@ pub(crate) fn apply_pins(
         }
     }
     Err(overtaken())
+}
+
+/// Returns whether a pin is under way for a column to which these pins give another type.
+fn is_pin_replaced(chain: &ManifestChain, pins: &[Pin]) -> Result<bool, Error> {
+    let made = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
+    let newest = made.into_iter().max_by_key(|chunk| chunk.sequence);
+    let shaped = newest.map(|chunk| Shaped::of(chain.store(), chunk)).transpose()?.flatten();
+    Ok(shaped.is_some_and(|shaped| {
+        shaped
+            .shape
+            .pins()
+            .iter()
+            .any(|begun| !pins.contains(begun) && pins.iter().any(|pin| pin.path() == begun.path()))
+    }))
 }
 
 /// Takes back a pin that cannot be [abandoned](abandon_pin), by making all rows again with the shape that the table shows.

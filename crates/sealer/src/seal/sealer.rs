@@ -425,7 +425,7 @@ impl Sealer {
                 .foresee(&self.chain, &self.plan)
                 .map_err(|error| unless_removed(&self.chain, error))?;
             // This happens once, so that two sealers with different pins do not take turns for ever.
-            apply_pins(&self.plan, &mut self.chain, &self.scratch, self.pin_guard.as_deref())
+            apply_pins(&self.plan, &mut self.chain, (&self.scratch, &self.clock), self.pin_guard.as_deref())
                 .map_err(|error| unless_removed(&self.chain, error))?;
             self.field_ids = Some(field_ids);
         }
