@@ -22,9 +22,9 @@ ACCESS_KEY, SECRET_KEY, REGION = "AKIAEXTERNALTESTS", "not-a-secret-of-anybody",
 
 def free_port():
     """Returns a port below the range that the system uses for outgoing connections. One of those could take
-    the port before the server does."""
+    the port before the server does. MinIO keeps 13333 for its console, also when that is off."""
     while True:
-        port = random.SystemRandom().randrange(10_000, 32_000)
+        port = random.SystemRandom().randrange(13_334, 32_000)
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port

@@ -102,8 +102,10 @@ def test_members_share_partitions_and_notice_no_restart(idle: Daemon) -> None:
         assert done.error is None
         idle.kill()
         idle.serve()
-        offsets = second.committed([TopicPartition("t", number) for number in range(4)], RUN_SECONDS_MAX)
-        assert [(one.partition, one.offset, one.metadata) for one in offsets if one.offset >= 0] == [(own, 1, "é 1")]
+        # Both ask, because a client that has not found its coordinator again closes without leaving the group.
+        for consumer in (first, second):
+            offsets = consumer.committed([TopicPartition("t", number) for number in range(4)], RUN_SECONDS_MAX)
+            assert [(one.partition, one.offset, one.metadata) for one in offsets if one.offset >= 0] == [(own, 1, "é 1")]
         assert [first.memberid(), second.memberid()] == ids
         admin = AdminClient(BROKER)
         assert sorted(one.member_id for one in admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).members) == sorted(ids)

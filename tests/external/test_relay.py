@@ -317,6 +317,9 @@ def test_a_machine_that_wakes_after_a_takeover_adds_no_record(one, machines, pla
     relay("copy")
     until(lambda: last_of(hold, place / "third") == 12, "the third machine follows the second one")
     writer = LogProgram(hold.binary, place / "front").start("append")
+    # A writer that opened the log only after the relay has woken would end at once.
+    writer.put(b"old 16\n")
+    writer.wait_lines(1)
     woken = relay("front")
     ended = woken.ended()
     assert ended.code == 1 and "taken the stream over after record 10" in ended.stderr, ended
