@@ -211,6 +211,37 @@ def test_a_standby_passes_everything_on_and_a_rolling_update_fails_no_request(me
     assert first.role() == "standby" and not first.has_bytes(b'{"n":0}')
 
 
+def test_many_senders_lose_no_request_at_a_standby_while_one_owner_after_another_stops(members: list[Member]) -> None:
+    """Half of the senders close each connection, as nginx does, so the standby keeps making new ones to the owner."""
+    owner, standby, _ = members
+    acknowledged: list[int] = []
+
+    def keep_sending(to: Member, ending: threading.Event, connection: str) -> None:
+        while not ending.is_set():
+            acknowledged.append(to.post("a", b'{"n":0}', Connection=connection)["first"])
+
+    def until_more(sending: list[concurrent.futures.Future[None]]) -> None:
+        count = len(acknowledged)
+        until(lambda: len(acknowledged) > count + 50 or any(one.done() for one in sending), "appends go on")
+
+    owner.join()
+    for _ in range(4):
+        standby.join()
+        ending = threading.Event()
+        with concurrent.futures.ThreadPoolExecutor(8) as threads:
+            sending = [threads.submit(keep_sending, standby, ending, connection) for connection in ["keep-alive", "close"] * 4]
+            try:
+                until_more(sending)
+                owner.stop()
+                until_more(sending)
+            finally:
+                ending.set()
+            for one in sending:
+                one.result()
+        owner, standby = standby, owner
+    assert [line["id"] for line in owner.lines("a")] == sorted(acknowledged)
+
+
 @pytest.mark.waits
 def test_a_stalled_owner_is_overtaken_acknowledges_nothing_more_and_stands_by(members: list[Member]) -> None:
     first, second, _ = members

@@ -18,7 +18,7 @@ pub use crate::host::{header, is_this_machine, without_port};
 pub use places::{Places, Seat};
 /// The TLS library whose configuration [`Tls`] takes.
 pub use rustls;
-pub use server::{Listener, Server, Tls};
+pub use server::{FORWARDED, Listener, Server, Tls};
 pub use socket::Socket;
 pub use stall::{Impatient, Patience};
 pub use times::Times;

@@ -13,6 +13,7 @@ use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use hyper::body::{Body, Bytes, Incoming};
+use hyper::header::{CONNECTION, HeaderName, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
@@ -32,6 +33,10 @@ use crate::stall::{Impatient, Patience};
 use crate::times::Times;
 use crate::wakes::at_own_wakes;
 
+/// Marks a request that another server passes on. That one cannot repeat it, so it closes its idle connections by itself,
+/// and a server that ends gives it a second for that. Closing first could lose a request that is on its way.
+pub const FORWARDED: HeaderName = HeaderName::from_static("loghold-forwarded");
+
 /// The most connections at the same time, unless the caller wants fewer.
 const CONNECTIONS_MAX: usize = 4096;
 /// When all places are taken, a request that has moved no byte for this long loses its own.
@@ -43,8 +48,8 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long responses may continue after the server was told to end.
 const DRAIN_MAX: Duration = Duration::from_secs(8);
-/// How long a new connection may take to send its first request after that. Clients do not repeat this one.
-const FIRST_REQUEST_MAX: Duration = Duration::from_secs(1);
+/// How long after that a request may come that its client would not repeat: a connection's first, or a [`FORWARDED`] one.
+const LAST_REQUEST_MAX: Duration = Duration::from_secs(1);
 /// How long a client may go on sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(10);
 /// The pause before the next connection is accepted, if the process had no room for one.
@@ -269,13 +274,18 @@ where
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    let asked = Notify::new();
-    let service = service_fn(|request| {
-        asked.notify_one();
+    let (may_close, is_ending) = (Notify::new(), &ending.clone());
+    let service = service_fn(|request: Request<Incoming>| {
+        if !request.headers().contains_key(FORWARDED) {
+            may_close.notify_one();
+        }
         seat.note_idle(false);
         let began = Instant::now();
-        answer(request).map(move |answer| {
+        answer(request).map(move |mut answer| {
             times.note(began.elapsed());
+            if *is_ending.borrow() {
+                answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             Ok::<_, Infallible>(answer)
         })
     });
@@ -291,7 +301,7 @@ where
             _ = ending.wait_for(|is_ending| *is_ending) => {}
             never = idle.keep_waking() => match never {},
         }
-        let _silent = tokio::time::timeout(FIRST_REQUEST_MAX, asked.notified()).await;
+        let _silent = tokio::time::timeout(LAST_REQUEST_MAX, may_close.notified()).await;
     });
     // The timer is moved first, so the connection sees a deadline that the timer has passed.
     if let Either::Right((ended, _)) = select(at_own_wakes(may_end), &mut connection).await {
@@ -379,6 +389,34 @@ mod tests {
         client.read_to_string(&mut got).await.unwrap();
         assert!(got.ends_with("well"), "{got}");
         talking.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn at_the_end_only_a_forwarder_gets_time_for_one_more_request() {
+        let passed_on = format!("{FORWARDED}: 1\r\n");
+        for (mark, asks_again, waited) in [
+            ("", false, Duration::ZERO),
+            (&passed_on, false, LAST_REQUEST_MAX),
+            (&passed_on, true, LAST_REQUEST_MAX / 2),
+        ] {
+            let (mut client, socket) = tokio::io::duplex(4096);
+            let (sender, ending) = watch::channel(false);
+            let answer = |_| async { Response::new("well".to_owned()) };
+            let talking = tokio::spawn(watched_talk(socket, answer, ending));
+            let request = format!("GET / HTTP/1.1\r\nHost: localhost\r\n{mark}\r\n");
+            client.write_all(request.as_bytes()).await.unwrap();
+            assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
+            sender.send_replace(true);
+            let (mut got, began) = (String::new(), Instant::now());
+            if asks_again {
+                tokio::time::sleep(waited).await;
+                client.write_all(request.as_bytes()).await.unwrap();
+            }
+            client.read_to_string(&mut got).await.unwrap();
+            assert_eq!(got.contains("connection: close") && got.ends_with("well"), asks_again, "{got}");
+            assert_eq!(began.elapsed(), waited);
+            talking.await.unwrap();
+        }
     }
 
     #[tokio::test(start_paused = true)]

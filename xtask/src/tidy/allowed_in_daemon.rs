@@ -464,7 +464,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
     Allowed {
         file: "crates/loghold/src/server/forward.rs",
         kinds: &[Locks, Clocks, Spawns],
-        reason: "the idle connections to another daemon, the deadline of a new one, and the task of each",
+        reason: "the idle connections to another daemon and their age, the deadline of a new one, and the task of each",
     },
     Allowed {
         file: "crates/loghold/src/server/s3/others.rs",

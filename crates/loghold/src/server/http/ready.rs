@@ -5,12 +5,13 @@ use std::time::Duration;
 use axum::body::Body;
 use data_manager::AwayDir;
 use data_manager::status::DataDirStatus;
+use http_server::FORWARDED;
 use hyper::{Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::health::trouble::Trouble;
-use crate::server::forward::{FORWARDED, OWNER};
+use crate::server::forward::OWNER;
 use crate::server::http::call::Call;
 use crate::server::http::parameters::{Switch, is_on};
 use crate::server::http::reply::{Problem, text};

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
-use http_server::header;
+use http_server::{FORWARDED, header};
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
 use crate::server::access::Credentials;
-use crate::server::forward::{FORWARDED, Peer};
+use crate::server::forward::Peer;
 use crate::server::http::permission::expect_permitted;
 use crate::server::http::protocol::Protocol;
 use crate::server::http::reply::{PLAIN_METRICS, Problem, text};
@@ -31,6 +31,7 @@ pub(in crate::server) async fn answer(
             own_answer(path, &request, &credentials, &route.borrow())
         }
         _ if let Err(problem) = protocol.expect_spoken(version) => Err(problem),
+        // A request of another daemon is never passed on again.
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }
@@ -76,7 +77,7 @@ async fn pass_on(
     // The client has shown no token yet, so the answer names no machine.
     let unreached =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let (line, _) = connect(route, Port::Operators, Peer::line).await.map_err(unreached)?;
+    let (line, _) = connect(route, Port::Operators, Peer::accepted_line).await.map_err(unreached)?;
     let mut request = request.map(Body::new);
     *request.version_mut() = request.version().min(Version::HTTP_11);
     // The address that a proxy before this daemon has added is the one that people want to see.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use host::locked;
 use http_body_util::BodyExt;
+use http_server::FORWARDED;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use s3_endpoint::Body;
@@ -17,7 +18,7 @@ use streams::{Catalog, Door, Streams};
 use tokio::time::timeout;
 
 use crate::server::chosen::Chosen;
-use crate::server::forward::{FORWARDED, Peer};
+use crate::server::forward::Peer;
 use crate::server::named::BUCKET;
 use crate::server::s3::iceberg_rest::{FIRST, Rest, unavailable};
 
