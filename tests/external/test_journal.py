@@ -242,6 +242,21 @@ def test_many_senders_lose_no_request_at_a_standby_while_one_owner_after_another
     assert [line["id"] for line in owner.lines("a")] == sorted(acknowledged)
 
 
+def test_a_standby_that_stops_refuses_the_requests_that_it_holds(members: list[Member]) -> None:
+    first, second, _ = members
+    first.join()
+    second.join()
+    first.kill()
+    until(lambda: "start this one with --take-over" in second.said(), "the standby misses its owner")
+    with contextlib.closing(http.client.HTTPConnection(second.address, timeout=30)) as held:
+        held.request("POST", "/v1/streams/a/records", b'{"n":1}')
+        # Connections are accepted in their order, so the standby has that one after this answer.
+        assert second.ask("/livez") == "ok\n"
+        second.stop()
+        answer = held.getresponse()
+        assert answer.status == 503 and b"reaches no owner" in answer.read()
+
+
 @pytest.mark.waits
 def test_a_stalled_owner_is_overtaken_acknowledges_nothing_more_and_stands_by(members: list[Member]) -> None:
     first, second, _ = members

@@ -66,20 +66,23 @@ impl Route {
     }
 }
 
-/// Holds a client until an owner takes its connection. Returns the reason if none does in time.
+/// Holds a client until an owner takes its connection. Returns the reason if none does in time, or if there is none when
+/// the sender of `running` is dropped: a standby that stops looks for no further owner.
 pub(super) async fn connect<T>(
-    mut route: watch::Receiver<Route>,
+    (mut route, running): (watch::Receiver<Route>, watch::Receiver<()>),
     port: Port,
     dial: impl AsyncFn(&Peer) -> std::io::Result<T>,
 ) -> Result<(T, Arc<Ports>), String> {
     let end = Instant::now() + HOLD_MAX;
     loop {
+        let is_stopping = running.has_changed().is_err();
         let now = route.borrow_and_update().clone();
         let why = match now {
             Route::To(ports) => match dial(ports.get(port).ok_or("the owner has no such port")?).await {
                 Ok(connection) => return Ok((connection, ports)),
                 Err(error) => format!("the owner does not answer: {error}"),
             },
+            Route::Held(why, _) if is_stopping => return Err(why),
             Route::Held(why, _) => why,
         };
         if timeout_at(end, sleep(PAUSE)).await.is_err() {
@@ -107,9 +110,9 @@ pub(super) async fn pass_bytes(
             sleep(PAUSE).await;
             continue;
         };
-        let route = route.clone();
+        let way = (route.clone(), running.clone());
         tokio::spawn(async move {
-            let Ok((mut owner, ports)) = connect(route, port, Peer::dial).await else { return };
+            let Ok((mut owner, ports)) = connect(way, port, Peer::dial).await else { return };
             let (_slower, _place) = (client.set_nodelay(true), place);
             let Some(end) = ports.get(port).map(Peer::until_given_up) else { return };
             tokio::select! {

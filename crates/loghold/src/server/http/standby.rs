@@ -21,7 +21,7 @@ use crate::server::to_owner::{Port, Route, connect};
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
 pub(in crate::server) async fn answer(
-    (credentials, route): (Arc<Credentials>, watch::Receiver<Route>),
+    (credentials, route, running): (Arc<Credentials>, watch::Receiver<Route>, watch::Receiver<()>),
     request: Request<Incoming>,
     client: Option<IpAddr>,
 ) -> Response<Body> {
@@ -35,7 +35,7 @@ pub(in crate::server) async fn answer(
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }
-        _ => pass_on(request, client, route).await,
+        _ => pass_on(request, client, (route, running)).await,
     };
     protocol.translate(answer.unwrap_or_else(|problem| problem.response()), version)
 }
@@ -72,12 +72,12 @@ fn own_answer(
 async fn pass_on(
     request: Request<Incoming>,
     client: Option<IpAddr>,
-    route: watch::Receiver<Route>,
+    way: (watch::Receiver<Route>, watch::Receiver<()>),
 ) -> Result<Response<Body>, Problem> {
     // The client has shown no token yet, so the answer names no machine.
     let unreached =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let (line, _) = connect(route, Port::Operators, Peer::accepted_line).await.map_err(unreached)?;
+    let (line, _) = connect(way, Port::Operators, Peer::accepted_line).await.map_err(unreached)?;
     let mut request = request.map(Body::new);
     *request.version_mut() = request.version().min(Version::HTTP_11);
     // The address that a proxy before this daemon has added is the one that people want to see.

@@ -59,8 +59,9 @@ pub(super) struct StoodBy {
 impl StoodBy {
     /// Stops accepting, and sends the clients that are held to the daemon itself.
     pub(super) fn hand_over(self) -> StopSignal {
-        drop(self.running);
+        // In the other order, a client that is held could be refused.
         self.route.send_replace(Route::To(self.own));
+        drop(self.running);
         self.stop
     }
 }
@@ -147,7 +148,7 @@ async fn stand_by(
     }
     let (server, shared, end) = (
         credentials.server(&budget).with_http2(),
-        (Arc::clone(&credentials), route.subscribe()),
+        (Arc::clone(&credentials), route.subscribe(), running.subscribe()),
         end_of(running.subscribe()),
     );
     let answering = tokio::spawn(async move {
