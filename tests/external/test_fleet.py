@@ -209,6 +209,10 @@ def test_a_worker_answers_for_what_others_have(fleet):
             serving.running.kill()
 
 
+# moto answers one request at a time. With many at once, the last one can wait for a second, and a worker then sends it again.
+FEW_AT_ONCE = ("--connections", "2")
+
+
 def downloads_in(requests):
     return [path for method, path in requests if method == "GET" and path.endswith("/records.parquet")]
 
@@ -220,7 +224,7 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
     def join(name):
         hold = fleet.hold(name)
         hold.environment |= {"LOGHOLD_WORKER": name, "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "3s"}
-        served.append(Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet"))
+        served.append(Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet", *FEW_AT_ONCE))
         until(lambda: name in fleet.status(), "it has joined")
 
     def files_fetched():
@@ -332,7 +336,7 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
             # A worker waits up to four signs of life for a chunk that it can copy from another worker. It
             # looks for a new plan every ten seconds.
             hold.environment |= {"LOGHOLD_WORKER": name, "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "15s"}
-            served.append(Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet"))
+            served.append(Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet", *FEW_AT_ONCE))
         until(lambda: len(fleet.status()) == 3, "all have joined")
         before = len(moto.requests)
         fleet.planners.append(fleet.plain.start("fleet", "run", "--fleet", fleet.url, "--copies", "2", "--every", "13s"))

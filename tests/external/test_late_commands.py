@@ -17,7 +17,7 @@ from hold import RUN_SECONDS_MAX, until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from test_journal import AWAY, by_sql
 from test_named_streams import send
-from test_upkeep import AT_ONCE, folders, seal_each
+from test_upkeep import AT_ONCE, committed_folders, seal_each
 
 
 @contextlib.contextmanager
@@ -145,7 +145,7 @@ def test_a_yes_accepts_only_the_loss_that_was_asked_about(idle: Daemon, of: str)
     words = ("stream", "accept-loss", "a") if of == "stream" else ("store", "accept-loss", idle.ask("/v1/streams/a")["store"])
     if of == "store":
         idle.kill()
-    first, second = (folder / "records.parquet" for folder in folders(idle, "a")[:2])
+    first, second = (folder / "records.parquet" for folder in committed_folders(idle, "a")[:2])
     first.unlink()
     with asking(idle, *words) as command:
         aside = second.rename(idle.place / "aside")

@@ -15,7 +15,7 @@ from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fi
 from test_away import mounted
 from test_kafka import member, take
 from test_named_streams import catalog, column, sealed, send, troubles
-from test_upkeep import AT_ONCE, FIXTURES, SECRET, folders, seal_each, show, with_secret
+from test_upkeep import AT_ONCE, FIXTURES, SECRET, committed_folders, folders, seal_each, show, with_secret
 
 
 def rows(daemon: Daemon, stream: str, name: str = "n") -> dict[int, str | None]:
@@ -256,7 +256,7 @@ def test_a_pin_without_room_is_refused_before_it_writes(idle: Daemon, dice: rand
 def test_a_pin_that_meets_a_damaged_file_is_taken_back_and_sealing_goes_on(idle: Daemon) -> None:
     idle.serve(*AT_ONCE)
     seal_each(idle, "a", {"n": 1}, {"n": 2}, {"n": 3})
-    file = folders(idle, "a")[1] / "records.parquet"
+    file = committed_folders(idle, "a")[1] / "records.parquet"
     file.write_bytes(b"PAR1?" + file.read_bytes()[5:])
     assert "taken back" in idle.run("stream", "pin", "a", "n", "text", code=1).stderr
     seal_each(idle, "a", {"n": 4})

@@ -46,6 +46,14 @@ def folders(daemon: Daemon, table: str) -> list[pathlib.Path]:
     return sorted((daemon.place / "data/store/default" / table / "chunks").iterdir(), key=lambda path: int(path.name.split("-")[0]))
 
 
+def committed_folders(daemon: Daemon, table: str) -> list[pathlib.Path]:
+    """Returns those of them that a manifest or an epoch names. A chunk that an epoch has overtaken is written again, and its
+    first directory is in no table."""
+    store = daemon.place / "data/store/default" / table
+    named = "".join(path.read_text() for kind in ("manifests", "epochs") for path in (store / kind).glob("*.json"))
+    return [path for path in folders(daemon, table) if f'"chunks/{path.name}"' in named]
+
+
 def has_secret(path: pathlib.Path) -> bool:
     try:
         content = path.read_bytes()
@@ -67,7 +75,7 @@ def test_chunks_are_merged_by_field_id_and_replaced_files_go_after_the_grace(idl
     until(lambda: show(idle, "a")["chunks"] <= 3, "sixteen chunks are merged")
     assert column(idle, "default.a", "n") == [number + 0.5 * (number == 9) for number in range(18)]
     assert column(idle, "default.a", "k1") == [{"x": number} if number // 8 == 1 else None for number in range(18)]
-    assert len(folders(idle, "a")) == 19, "the replaced files stay for the grace"
+    assert len(committed_folders(idle, "a")) == 19, "the replaced files stay for the grace"
     idle.kill()
     store = idle.place / "data/store/default/a"
     shutil.copytree(folders(idle, "a")[-1], store / "chunks/18-18-0123456789abcdef-e1")
