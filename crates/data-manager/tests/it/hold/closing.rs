@@ -11,7 +11,7 @@ use bytes::Bytes;
 use data_manager::assignment::Dropping;
 use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError};
 use data_manager::error::{ErrorKind, Result};
-use data_manager::event::Event;
+use data_manager::event::{Event, Watch};
 use data_manager::verify::Verify;
 use data_manager::{Assignment, DataChunk, Hold, Options, Parts};
 use futures_util::FutureExt;
@@ -60,6 +60,14 @@ fn with_chunk(hold: Hold) -> Hold {
     hold.download_chunk(chunk(1)).unwrap();
     hold.wait_chunk(id(1), PATIENCE).unwrap();
     hold
+}
+
+/// An event is sent just after its change can be seen, so a watcher that began later might or might not get the arrival.
+fn with_watched_chunk(hold: Hold) -> (Hold, Watch) {
+    let mut watch = hold.watch();
+    let hold = with_chunk(hold);
+    expect_event(&mut watch, "the arrival", |event| *event == Event::Ready(id(1)));
+    (hold, watch)
 }
 
 fn one_thread() -> Runtime {
@@ -119,8 +127,7 @@ fn every_later_call_of_a_clone_says_that_the_hold_is_closed() {
 #[test]
 fn closing_ends_the_waits_of_threads() {
     let dir = tempfile::tempdir().unwrap();
-    let hold = with_chunk(open(dir.path(), None));
-    let mut watch = hold.watch();
+    let (hold, mut watch) = with_watched_chunk(open(dir.path(), None));
     std::thread::scope(|scope| {
         let waits = [
             scope.spawn(|| kind(hold.wait_ready(DATASET, 0..99, PATIENCE))),
@@ -139,11 +146,7 @@ fn closing_ends_the_waits_of_threads() {
 #[test]
 fn closing_ends_the_waits_of_tasks_before_a_slow_disk_has_answered() {
     let sim = SimDisk::new(1);
-    let hold = open_on(&sim, None);
-    // An event is sent just after its change can be seen, so a later watcher might or might not get this one.
-    let mut watch = hold.watch();
-    let hold = with_chunk(hold);
-    expect_event(&mut watch, "the arrival", |event| *event == Event::Ready(id(1)));
+    let (hold, mut watch) = with_watched_chunk(open_on(&sim, None));
     let pins = [hold.get_chunk(id(1)).unwrap()];
     let slowly = Verify { bytes_per_second_max: Some(1), ..Verify::default() };
     let mut verification = hold.verify(slowly).unwrap();
