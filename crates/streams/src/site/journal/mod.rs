@@ -11,11 +11,12 @@
 //! | [`shipper`] | the rounds, with [`capture`], [`upload`] and [`pen`] |
 //! | [`marks`] | who waits for them |
 //! | [`checkpoint`] | what keeps the journal short |
-//! | [`restore`], [`absent`], [`standby`] | how another machine goes on |
+//! | [`restore`], [`absent`], [`standby`], [`end`] | how another machine goes on |
 
 pub(crate) mod absent;
 mod capture;
 mod checkpoint;
+mod end;
 mod image;
 mod local;
 mod marks;
@@ -68,7 +69,7 @@ pub struct JournalSettings {
     pub ack: Ack,
     /// The least time between the beginnings of two entries, unless 8 MiB wait.
     pub put_every: Duration,
-    /// How many objects of 16 MiB may be under way at a time, for the entries and again for a checkpoint.
+    /// How many times 16 MiB may be under way, for the entries and again for a checkpoint.
     pub transfers: usize,
 }
 

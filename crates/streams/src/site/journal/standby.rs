@@ -10,6 +10,7 @@ use crate::site::Site;
 use crate::site::claim::{self, Ack, Door, IfClaimed, Owner, Promise, Tenure};
 use crate::site::dir::StreamsDir;
 use crate::site::identity::{Claimed, Identity};
+use crate::site::journal::end::find_end;
 use crate::site::journal::object::Name;
 use crate::site::journal::shelf::Shelf;
 use crate::site::journal::standing::Standing;
@@ -25,6 +26,8 @@ pub struct Standby {
     owner: Owner,
     /// The owner's last entry. `None` until the journal was listed.
     last: Option<u64>,
+    /// How many entries the last look has found.
+    pace: u64,
     /// Since when the bucket has answered, and has shown nothing new. And whether it was listed since.
     silent_since: Duration,
     is_listed: bool,
@@ -100,6 +103,7 @@ impl Standby {
             clock,
             owner,
             last: None,
+            pace: 0,
             silent_since,
             is_listed: false,
         })))
@@ -159,7 +163,9 @@ impl Standby {
             self.silent_since = self.clock.monotonic();
             return Ok(Sight::Quiet);
         };
-        let mut end = self.end_after(last)?;
+        let has = |number| self.shelf.has(Name::Entry(self.owner.number, number));
+        let mut end = find_end(last, self.pace, has)?;
+        self.pace = end - last;
         // A checkpoint may have removed the entries that were to come next.
         if end == last
             && (silence >= SILENCE_MAX || (silence > BEAT_EVERY * 3 / 2 && !self.is_listed))
@@ -219,18 +225,6 @@ impl Standby {
             // With tables, somebody has removed the journal.
             None => holds_answers && self.site.cards_of(&self.site.namespace).tables()?.is_empty(),
         })
-    }
-
-    /// Returns the last entry, by steps that double.
-    fn end_after(&self, mut last: u64) -> Result<u64, Error> {
-        let mut step = 1;
-        loop {
-            match (self.shelf.has(Name::Entry(self.owner.number, last + step))?, step) {
-                (true, _) => (last, step) = (last + step, 2 * step),
-                (false, 1) => return Ok(last),
-                (false, _) => step = 1,
-            }
-        }
     }
 
     /// Returns whether there is another owner.
