@@ -20,6 +20,7 @@ import pyarrow.parquet
 import pytest
 
 from hold import RUN_SECONDS_MAX, number_of, repetitions, until
+from journal_objects import unpacked
 from own_network import apart
 from spoiled_bucket import STORE, Fault, Spoiler, spoiled_bucket
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
@@ -191,7 +192,7 @@ class Trial:
         until(lambda: all(map(is_settled, STREAMS)), "all is sealed and erased", PATIENCE)
 
     def stored_text(self) -> str:
-        files = self.bucket.minio.objects() if self.bucket else {}
+        files = {name: unpacked(body) for name, body in self.bucket.minio.objects().items()} if self.bucket else {}
         for path in self.daemon.entries("data") | self.daemon.entries("store"):
             with contextlib.suppress(FileNotFoundError, IsADirectoryError):
                 files[str(path)] = path.read_bytes() if path.is_file() else b""

@@ -243,7 +243,8 @@ fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -
 }
 
 impl ServeArguments {
-    /// Returns how a journal is kept. Each large object that is under way takes 16 MiB, twice.
+    /// Returns how a journal is kept. Each transfer takes 16 MiB for the entries and for a checkpoint, and up to half as
+    /// much again while its bytes are compressed.
     pub(crate) fn journal(&self, memory: u64) -> JournalSettings {
         JournalSettings {
             ack: self.ack.unwrap_or_else(|| default("ack", parse_ack)),

@@ -6,8 +6,7 @@ use host::locked;
 
 use crate::error::Error;
 use crate::site::journal::image::{DataFile, Extent, Image, Source};
-use crate::site::journal::object::{Draft, List, Name};
-use crate::site::journal::upload::ALONE_BYTES_MAX;
+use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, List, Name};
 use crate::site::journal::{Shared, local};
 use crate::threads::map_in;
 
@@ -46,7 +45,7 @@ fn join(shared: &Shared, list: &List, folder: &str, file: &DataFile) -> Result<V
         (file.extents.iter().take(kept).copied().collect(), file.placed().skip(kept).peekable());
     while loose.peek().is_some() {
         let (mut run, mut len) = (Vec::new(), 0);
-        while let Some(next) = loose.next_if(|(_, extent)| len == 0 || len + extent.len <= ALONE_BYTES_MAX) {
+        while let Some(next) = loose.next_if(|(_, extent)| len == 0 || len + extent.len <= EXTENT_BYTES_MAX) {
             len += next.1.len;
             run.push(next);
         }

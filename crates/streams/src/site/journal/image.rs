@@ -1,6 +1,7 @@
 //! `Image`: a directory of streams as the journal has it, and the edits that lead from one image to the next. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -47,8 +48,12 @@ pub(super) struct Extent {
     #[serde(rename = "in")]
     pub(super) source: Source,
     pub(super) at: u64,
+    /// The length and the checksum of the bytes as the data file has them.
     pub(super) len: u64,
     pub(super) crc: u32,
+    /// Their length in the object, if they are compressed there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) packed: Option<u64>,
     /// Whether its object may have bytes of other files. A checkpoint takes such extents out, so that the object can go.
     pub(super) shared: bool,
 }
@@ -136,6 +141,13 @@ impl Image {
     }
 }
 
+impl Extent {
+    /// Returns its place in its object.
+    pub(super) fn stored(self) -> Range<u64> {
+        self.at..self.at.saturating_add(self.packed.unwrap_or(self.len))
+    }
+}
+
 impl LogImage {
     /// Returns whether a start can do without the bytes of a file. A log reads its last file when it is opened, and each one
     /// before a gap in the numbers.
@@ -192,7 +204,8 @@ mod tests {
 
     #[test]
     fn a_file_that_grows_slowly_has_few_extents_and_its_bytes_are_copied_a_few_times() {
-        let extent = |len, shared| Extent { source: Source(1, 1, 1), at: 8, len, crc: 0, shared };
+        let extent =
+            |len, shared| Extent { source: Source(1, 1, 1), at: 8, len, crc: 0, packed: None, shared };
         let mut file =
             DataFile { path: String::new(), head: Content::default(), len: 0, edge: 0, extents: Vec::new() };
         let mut copied = 0;

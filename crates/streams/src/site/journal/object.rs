@@ -1,5 +1,7 @@
 //! The names and the bytes of the journal's objects. Pure. `docs/formats/journal.md` has the format.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,6 +11,15 @@ use crate::site::journal::image::{Edit, Extent, Image, Source};
 
 /// Each object begins with this. Its last letter is the version.
 pub(super) const MAGIC: &[u8; 8] = b"LOGHJRN1";
+
+/// The most bytes of one data file in an object.
+pub(super) const EXTENT_BYTES_MAX: u64 = 16 << 20;
+
+/// Shorter extents are not worth compressing.
+const PACKED_BYTES_MIN: usize = 4 << 10;
+
+/// At this level, compressing JSON takes less time than hashing and sending the bytes that it saves.
+const LEVEL: i32 = 1;
 
 /// The name of an object. Its first number is that of its owner's claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,7 +119,13 @@ impl Draft {
         self.0.resize(at + usize::try_from(len).unwrap_or(0), 0);
         let bytes = self.0.split_at_mut(at).1;
         fill(bytes)?;
-        Ok(Extent { source, at: at as u64, len, crc: crc32fast::hash(bytes), shared })
+        let (crc, packed) = (crc32fast::hash(bytes), pack(bytes));
+        if let Some(packed) = &packed {
+            self.0.truncate(at);
+            self.0.extend(packed);
+        }
+        let packed = packed.map(|packed| packed.len() as u64);
+        Ok(Extent { source, at: at as u64, len, crc, packed, shared })
     }
 
     pub(super) fn finish(mut self, head: &impl Serialize) -> Bytes {
@@ -117,8 +134,22 @@ impl Draft {
         self.0.extend(&head);
         self.0.extend((head.len() as u64).to_le_bytes());
         self.0.extend(crc32fast::hash(&head).to_le_bytes());
+        // The room of the bytes before they were compressed is not needed while the object is under way.
+        self.0.shrink_to_fit();
         self.0.into()
     }
+}
+
+/// Compresses bytes, if that halves them. The bound also limits the memory that it takes.
+fn pack(bytes: &[u8]) -> Option<Vec<u8>> {
+    if bytes.len() < PACKED_BYTES_MIN {
+        return None;
+    }
+    let mut packed = Vec::with_capacity(bytes.len() / 2);
+    zstd::bulk::Compressor::new(LEVEL)
+        .and_then(|mut zstd| zstd.compress_to_buffer(bytes, &mut packed))
+        .ok()?;
+    Some(packed)
 }
 
 /// Reads what an object says. Its bytes of data files have checksums of their own.
@@ -135,31 +166,80 @@ pub(super) fn decode<T: DeserializeOwned>(object: &[u8]) -> Result<T, String> {
 }
 
 /// Returns the bytes of an extent in its whole object, if they are as they were written.
-pub(super) fn bytes_of(extent: Extent, object: &[u8]) -> Option<&[u8]> {
-    let bytes = object.get(usize::try_from(extent.at).ok()?..)?.get(..usize::try_from(extent.len).ok()?)?;
-    (crc32fast::hash(bytes) == extent.crc).then_some(bytes)
+pub(super) fn bytes_of(extent: Extent, object: &Bytes) -> Option<Bytes> {
+    let Range { start, end } = extent.stored();
+    let stored = object.get(usize::try_from(start).ok()?..usize::try_from(end).ok()?)?;
+    unpack(extent, object.slice_ref(stored))
+}
+
+/// Like [`bytes_of`], for just the part of the object that has the extent.
+pub(super) fn unpack(extent: Extent, stored: Bytes) -> Option<Bytes> {
+    let len = usize::try_from(extent.len.min(EXTENT_BYTES_MAX)).ok()?;
+    let bytes =
+        if extent.packed.is_some() { zstd::bulk::decompress(&stored, len).ok()?.into() } else { stored };
+    (bytes.len() as u64 == extent.len && crc32fast::hash(&bytes) == extent.crc).then_some(bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use sha2::{Digest, Sha256};
+
     use super::*;
+
+    /// Returns an entry with these extents, and where they are.
+    fn entry_of(all: &[&[u8]]) -> (Bytes, Vec<Extent>) {
+        let mut draft = Draft::new(0);
+        let add = |own: &&[u8]| {
+            let fill = |bytes: &mut [u8]| {
+                bytes.copy_from_slice(own);
+                Ok(())
+            };
+            draft.add((Source(1, 2, 0), true), own.len() as u64, fill).unwrap()
+        };
+        let extents = all.iter().map(add).collect();
+        (draft.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }), extents)
+    }
+
+    fn lines() -> Vec<u8> {
+        (0..1000).flat_map(|number| format!("{{\"number\":{number}}}\n").into_bytes()).collect()
+    }
 
     #[test]
     fn no_changed_or_missing_byte_of_an_object_goes_unseen() {
-        let mut draft = Draft::new(5);
-        let fill = |bytes: &mut [u8]| {
-            bytes.copy_from_slice(b"hello");
-            Ok(())
-        };
-        let extent = draft.add((Source(1, 2, 0), true), 5, fill).unwrap();
-        let object =
-            draft.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }).to_vec();
-        let is_read = |object: &[u8]| decode::<Entry>(object).is_ok() && bytes_of(extent, object).is_some();
-        assert!(is_read(&object));
+        let (object, extents) = entry_of(&[b"hello"]);
+        let is_read =
+            |object: Bytes| decode::<Entry>(&object).is_ok() && bytes_of(extents[0], &object).is_some();
+        assert!(is_read(object.clone()));
         for place in 0..object.len() {
-            let mut changed = object.clone();
+            let mut changed = object.to_vec();
             changed[place] ^= 4;
-            assert!(!is_read(&changed) && !is_read(&object[..place]), "{place}");
+            assert!(!is_read(changed.into()) && !is_read(object.slice(..place)), "{place}");
+        }
+    }
+
+    #[test]
+    fn only_long_extents_that_shrink_are_compressed_and_all_come_back() {
+        let noise: Vec<u8> = (0..500_u32).flat_map(|number| Sha256::digest(number.to_le_bytes())).collect();
+        let all: [&[u8]; 5] = [&lines(), &[0; 100], &noise, &lines(), b"hello"];
+        let (object, extents) = entry_of(&all);
+        let packed: Vec<bool> = extents.iter().map(|extent| extent.packed.is_some()).collect();
+        assert_eq!(packed, [true, false, false, true, false]);
+        assert!(object.len() < noise.len() + lines().len() && decode::<Entry>(&object).is_ok());
+        for (own, extent) in all.into_iter().zip(extents) {
+            assert_eq!(bytes_of(extent, &object).as_deref(), Some(own));
+        }
+    }
+
+    #[test]
+    fn a_damaged_compressed_extent_never_gives_other_bytes() {
+        let (own, (object, extents)) = (lines(), entry_of(&[&lines()]));
+        for place in 0..object.len() {
+            let mut changed = object.to_vec();
+            changed[place] ^= 4;
+            assert!(bytes_of(extents[0], &changed.into()).is_none_or(|bytes| bytes == own), "{place}");
+        }
+        for len in [0, extents[0].len - 1, extents[0].len + 1, u64::MAX] {
+            assert_eq!(bytes_of(Extent { len, ..extents[0] }, &object), None);
         }
     }
 }

@@ -188,7 +188,7 @@ impl Staging<'_> {
                 let object = found.kept.get(*source).cloned().map_or_else(|| bucket.get(name), Ok)?;
                 extents.iter().try_for_each(|(path, at, extent)| {
                     let bytes = bytes_of(*extent, &object).ok_or_else(|| bucket.mismatch(name))?;
-                    Ok(self.disk.edit_file(path)?.write_all_at(bytes, *at)?)
+                    Ok(self.disk.edit_file(path)?.write_all_at(&bytes, *at)?)
                 })
             })?;
         }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::error::Error;
 use crate::site::claim;
 use crate::site::journal::image::{Extent, Image, Source};
-use crate::site::journal::object::{Entry, List, MAGIC, Name, bytes_of, decode};
+use crate::site::journal::object::{Entry, List, MAGIC, Name, bytes_of, decode, unpack};
 use crate::threads::map_in;
 
 /// A request that takes longer is sent again. It has to be well below the silence after which a standby takes over.
@@ -90,10 +90,10 @@ impl Shelf {
     }
 
     pub(super) fn get_extent(&self, extent: Extent) -> Result<Bytes, Error> {
-        let (name, range) = (Name::of(extent.source), extent.at..extent.at + extent.len);
-        let found = self.store.place().get_part(&name.path(&self.namespace), range)?;
-        let bytes = found.ok_or_else(|| self.damaged(name, "it is missing"))?;
-        if crc32fast::hash(&bytes) == extent.crc { Ok(bytes) } else { Err(self.mismatch(name)) }
+        let name = Name::of(extent.source);
+        let found = self.store.place().get_part(&name.path(&self.namespace), extent.stored())?;
+        let stored = found.ok_or_else(|| self.damaged(name, "it is missing"))?;
+        unpack(extent, stored).ok_or_else(|| self.mismatch(name))
     }
 
     pub(super) fn mismatch(&self, name: Name) -> Error {

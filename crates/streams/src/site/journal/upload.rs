@@ -8,7 +8,7 @@ use host::locked;
 use crate::error::Error;
 use crate::site::journal::capture::{Capture, Wanted};
 use crate::site::journal::image::{Edit, Extent, Source};
-use crate::site::journal::object::{Draft, Name};
+use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, Name};
 use crate::site::journal::pen::Pen;
 use crate::site::journal::{Shared, local};
 use crate::threads::map_in;
@@ -16,8 +16,7 @@ use crate::threads::map_in;
 /// A range of so many bytes gets an object of its own, which no checkpoint has to copy.
 const ALONE_BYTES_MIN: u64 = 4 << 20;
 
-/// The most bytes of data files in an object of one file, and in one that several share.
-pub(super) const ALONE_BYTES_MAX: u64 = 16 << 20;
+/// The most bytes of data files in an object that several files share.
 const SHARED_BYTES_MAX: u64 = 8 << 20;
 
 /// The long ranges that are in the bucket, and in no entry yet. A large log thus gets there although requests fail.
@@ -36,7 +35,7 @@ pub(super) fn upload(
         if end - start >= ALONE_BYTES_MIN {
             // Several short puts at a time end sooner than a long one. A short rest would take a turn of its own.
             let puts = ((end - start) / ALONE_BYTES_MIN).min(shared.shelf.large.max(1) as u64);
-            let len = (end - start).div_ceil(puts).min(ALONE_BYTES_MAX);
+            let len = (end - start).div_ceil(puts).min(EXTENT_BYTES_MAX);
             let starts = (start..end).step_by(usize::try_from(len).unwrap_or(usize::MAX));
             alone.extend(starts.map(|at| Wanted { bytes: at..end.min(at + len), ..range.clone() }));
             continue;
@@ -59,7 +58,10 @@ pub(super) fn upload(
         let (draft, extents) = read(shared, ranges, (source, is_shared))?;
         shared.shelf.put(Name::Part(source), &draft.finish(&())).map(|()| extents)
     };
-    let of_alone = map_in(shared.shelf.large, &alone, |range| {
+    // Each turn of puts waits for the bucket, so as many go at a time as fit into the memory of the longest objects.
+    let longest = alone.iter().map(|range| range.bytes.end - range.bytes.start).max().unwrap_or(1);
+    let threads = usize::try_from(shared.shelf.large as u64 * EXTENT_BYTES_MAX / longest).unwrap_or(1);
+    let of_alone = map_in(threads, &alone, |range| {
         let key = (range.file.head.0.clone(), range.bytes.start, range.bytes.end);
         if let Some(known) = locked(uploaded).get(&key) {
             return Ok(vec![*known]);

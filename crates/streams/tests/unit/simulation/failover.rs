@@ -435,11 +435,22 @@ impl Run {
         let objects = locked(&self.bucket.objects).clone();
         let of_journal =
             objects.iter().filter(|(name, _)| name.starts_with("_journal") || name.starts_with("_logs"));
-        let text: String = of_journal.clone().map(|(_, bytes)| String::from_utf8_lossy(bytes)).collect();
+        let text: String = of_journal.clone().map(|(_, bytes)| unpacked(bytes)).collect();
         assert!(
             gone.iter().all(|uid| !text.contains(&format!("<{uid}>"))),
             "an erased value is in the journal"
         );
         assert!(of_journal.count() < 50, "the journal only grows");
     }
+}
+
+/// Returns an object of the journal, and after it what its compressed extents contain.
+fn unpacked(object: &[u8]) -> String {
+    let mut all = object.to_vec();
+    for at in memchr::memmem::find_iter(object, &zstd::zstd_safe::MAGICNUMBER.to_le_bytes()) {
+        let mut frame = zstd::Decoder::with_buffer(&object[at..]).unwrap().single_frame();
+        // Other bytes may begin like a frame.
+        drop(std::io::copy(&mut frame, &mut all));
+    }
+    String::from_utf8_lossy(&all).into_owned()
 }
