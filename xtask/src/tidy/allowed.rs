@@ -500,6 +500,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "counters that anybody may read",
     },
     Allowed {
+        file: "crates/sealer/src/seal/ahead.rs",
+        kinds: &[Spawns],
+        reason: "the thread that makes the next chunk while one is published; it only reads the log",
+    },
+    Allowed {
         file: "crates/sealer/src/seal/encoding.rs",
         kinds: &[Spawns],
         reason: "the thread that encodes while tables are filled, ended with the chunk",

@@ -55,6 +55,10 @@ impl Front {
         }
     }
 
+    pub(crate) fn holds_memory(&self) -> bool {
+        self.share.is_some()
+    }
+
     /// Waits for the memory to have the whole file at once, as a bucket needs it.
     pub(crate) fn room_for_whole(&self) -> Option<Share> {
         let scratch = self.scratch.as_ref().filter(|_| self.share.is_none() && !self.pieces.is_empty())?;

@@ -1,5 +1,6 @@
 //! Makes chunks of the final records of a log, and publishes them.
 
+pub(crate) mod ahead;
 pub(crate) mod async_sealer;
 pub(crate) mod continuation;
 pub(crate) mod encoding;

@@ -17,6 +17,7 @@ use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
 use crate::rows::trial::{FIRST_CHUNK, Misfits};
 use crate::rows::untaken::Untaken;
+use crate::seal::ahead::Ahead;
 use crate::seal::pinning::{PinGuard, apply_pins};
 use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
@@ -75,6 +76,7 @@ pub struct Sealer {
     /// `None` until the first step.
     field_ids: Option<FieldIds>,
     scout: Option<Scout>,
+    ahead: Option<Ahead>,
     /// The log that the last chunk was made of.
     origin: Origin,
     /// The state of the log when the step began. The step counts only for records that were not rolled back
@@ -137,6 +139,7 @@ impl Sealer {
             clock: clock.clone(),
             field_ids: None,
             scout: None,
+            ahead: None,
             origin: Origin::default(),
             resume: None,
             caught_up: None,
@@ -262,6 +265,7 @@ impl Sealer {
     }
 
     fn try_step(&mut self) -> Result<Step, Error> {
+        let ahead = self.ahead.take();
         self.catch_up()?;
         // Another machine has sealed more than this log contains.
         let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
@@ -313,11 +317,22 @@ impl Sealer {
         field_ids.add_columns(&self.chain, |types| schemas(&self.plan, types))?;
         let made = match questioned {
             // A writer's records could change until they were final. Only a reader can use the examined chunk.
-            Some((tables, made)) if is_reader && tables == field_ids.tables => made,
-            _ => make(&self.plan, &field_ids, &self.reader, &base, last, &self.scratch)?,
+            Some((tables, made)) if is_reader && tables == field_ids.tables => Some(made),
+            _ => ahead.and_then(|ahead| ahead.take(&field_ids, &self.reader, &base, last)),
         };
-        self.field_ids = Some(field_ids);
+        let made =
+            made.map_or_else(|| make(&self.plan, &field_ids, &self.reader, &base, last, &self.scratch), Ok)?;
+        let ahead = (is_reader && !self.is_store_near()).then(|| {
+            let (log, host) = ((&self.reader, self.began), (&self.scratch, &self.clock));
+            Ahead::after((&made, scout.whole), (&self.plan, &field_ids, resume), log, host)
+        });
+        (self.field_ids, self.ahead) = (Some(field_ids), ahead.flatten());
         self.publish(made, resume)
+    }
+
+    /// Returns whether requests to the store cost neither money nor much time.
+    fn is_store_near(&self) -> bool {
+        self.chain.store().url().starts_with("file:")
     }
 
     /// Seals chunks until the next one would have to wait for records, and returns their manifests.
@@ -384,8 +399,7 @@ impl Sealer {
 
     /// Takes a step, unless that would only ask a bucket for nothing.
     fn step_or_skip(&mut self) -> Result<Step, Error> {
-        let is_free = self.chain.store().url().starts_with("file:");
-        if is_free || self.wants_step() {
+        if self.is_store_near() || self.wants_step() {
             return self.step();
         }
         Ok(Step::Waiting { records: self.scout.as_ref().map_or(0, |scout| scout.whole.records) })

@@ -2,6 +2,7 @@
 //! API is used.
 #![cfg(test)]
 
+mod ahead;
 mod compaction;
 mod continuing;
 mod dead_letters;
