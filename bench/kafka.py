@@ -19,11 +19,11 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from goals import at_least, at_most
 from operators import spread
-from serve_kit import ask, free_port, in_turns, running
+from serve_kit import ask, free_port, in_turns, processor_seconds, running
 from serve_tables import Engine
 
 RECORDS, RECORD_BYTES = 2_000_000, 128
@@ -36,6 +36,7 @@ FETCH_HEAD_BYTES, COUNT_OF_BATCH = 49, slice(57, 61)
 # The place of the partition in a request that produces.
 PARTITION_AT = slice(33, 37)
 LOOKS = 300
+TOPICS, SINGLES = 300, 2_000
 
 
 @contextlib.contextmanager
@@ -135,6 +136,45 @@ def delays(binary: str) -> list[float]:
     return times
 
 
+def costs_of_topics(binary: str, rounds: int) -> dict[str, list[float]]:
+    """Returns the daemon's milliseconds for a single record that reaches a consumer of one topic, and one of all."""
+    kafka, api = free_port(), free_port()
+    settings = {"bootstrap.servers": f"127.0.0.1:{kafka}", "group.id": "g", "enable.auto.commit": False}
+    # Sealing would add the same cost to both.
+    options = ["--kafka", str(kafka), "--http", str(api), "--s3", "0", "--seal-after", "1h"]
+    with (
+        tempfile.TemporaryDirectory(prefix="loghold-bench-") as home,
+        running([binary, "-q", "serve", home, *options], kafka) as pid,
+    ):
+        connection = http.client.HTTPConnection("127.0.0.1", api)
+        for number in range(TOPICS):
+            ask(connection, "POST", f"/v1/streams/t{number}/records", b"{}")
+
+        def cost(count: int) -> float:
+            with contextlib.closing(Consumer(settings)) as consumer:
+                _, end = consumer.get_watermark_offsets(TopicPartition("t0", 0))
+                consumer.assign([TopicPartition(f"t{number}", 0, 1 if number else end) for number in range(count)])
+
+                def pass_on(records: int) -> None:
+                    for _ in range(records):
+                        ask(connection, "POST", "/v1/streams/t0/records", b'{"n":1}')
+                        assert (message := consumer.poll(30)) and not message.error()
+
+                pass_on(SINGLES // 4)
+                began = processor_seconds(pid)
+                pass_on(SINGLES)
+                return 1000 * (processor_seconds(pid) - began) / SINGLES
+
+        return in_turns(rounds, {"one": functools.partial(cost, 1), "many": functools.partial(cost, TOPICS)})
+
+
+def compare_topics(binary: str, rounds: int) -> None:
+    both = costs_of_topics(binary, rounds)
+    ratios = [many / one for one, many in zip(both["one"], both["many"], strict=True)]
+    verdict = at_most(statistics.median(ratios), 1)
+    print(f"a consumer of {TOPICS} topics: {spread(both['many'], '.2f')} ms for a record, {spread(ratios, '.2f')}x of one ({verdict})")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--loghold", required=True, help="the program")
@@ -167,6 +207,7 @@ def main() -> None:
         verdicts = {"Kafka, prepared batches": at_least(statistics.median(ratios), 1), "Kafka, from librdkafka": at_least(statistics.median(own), 500_000)}
         verdict = f" ({verdicts[name]})" if name in verdicts else ""
         print(f"{name}: {spread(own, ',.0f')} records a second, {spread(ratios, '.2f')}x of HTTP{verdict}")
+    compare_topics(given.loghold, given.rounds)
     times = delays(given.loghold)
     p99 = statistics.quantiles(times, n=100)[98]
     print(f"from send to row: {statistics.median(times):.1f} ms (p50), {p99:.1f} ms (p99; {at_most(p99, 50)})")

@@ -14,6 +14,7 @@
 mod api;
 mod batch;
 mod codec;
+mod fetch;
 mod read;
 mod refusal;
 mod request;
@@ -25,11 +26,12 @@ mod write;
 
 pub use api::{Api, Header};
 pub use batch::{Batch, BatchWriter, Producer, Record, Records};
+pub use fetch::{Fetching, Question, Wanted};
 pub use refusal::{Code, Refusal};
-pub use request::{
-    Alteration, Committing, Fetching, Joining, Member, NewTopic, Operation, Request, Resource, Wanted,
+pub use request::{Alteration, Committing, Joining, Member, NewTopic, Operation, Request, Resource};
+pub use response::{
+    Config, Described, DescribedMember, Fetched, FetchedTopic, Joined, Listed, Node, Response,
 };
-pub use response::{Config, Described, DescribedMember, Fetched, Joined, Listed, Node, Response};
 pub use subscription::{CONSUMER, subscribed_topics};
 
 /// A value for each partition of some topics, with the name of the topic and the number of the partition.

@@ -19,7 +19,11 @@ fn cut_short<E>(_: E) -> Refusal {
     Code::InvalidRequest.because("the request ends within a field")
 }
 
-fn required<T>(value: Option<T>) -> Outcome<T> {
+fn not_text<E>(_: E) -> Refusal {
+    Code::InvalidRequest.because("a text of the request is not UTF-8")
+}
+
+pub(crate) fn required<T>(value: Option<T>) -> Outcome<T> {
     value.ok_or_else(|| Code::InvalidRequest.because("a field of the request must not be null"))
 }
 
@@ -112,7 +116,7 @@ impl Reader {
     pub(crate) fn nullable_text(&mut self) -> Outcome<Option<String>> {
         let len = if self.is_flexible { self.varint()? - 1 } else { self.i16()?.into() };
         let text = self.take(len)?.map(|bytes| String::from_utf8(bytes.to_vec())).transpose();
-        text.map_err(|_| Code::InvalidRequest.because("a text of the request is not UTF-8"))
+        text.map_err(not_text)
     }
 
     pub(crate) fn text(&mut self) -> Outcome<String> {
@@ -127,10 +131,30 @@ impl Reader {
         else {
             return Ok(None);
         };
+        self.count_items(count)?;
+        (0..count).map(|_| item(self)).collect::<Outcome<_>>().map(Some)
+    }
+
+    fn count_items(&mut self, count: usize) -> Outcome<()> {
         let too_many =
             || Code::InvalidRequest.because(format!("the lists of a request have at most {ITEMS_MAX} items"));
         self.items_left = self.items_left.checked_sub(count).ok_or_else(too_many)?;
-        (0..count).map(|_| item(self)).collect::<Outcome<_>>().map(Some)
+        Ok(())
+    }
+
+    /// Returns the bytes of a topic's name and of its partitions, which all have the same length. The version has no tagged fields.
+    pub(crate) fn topic_unread(&mut self, partition_bytes: usize) -> Outcome<Bytes> {
+        let mut rest = &self.bytes[..];
+        let len = required(usize::try_from(rest.try_get_i16().map_err(cut_short)?).ok())?;
+        let (name, mut rest) = rest.split_at_checked(len).ok_or_else(|| cut_short(()))?;
+        str::from_utf8(name).map_err(not_text)?;
+        let count = usize::try_from(rest.try_get_i32().map_err(cut_short)?).unwrap_or(0);
+        let (head, left) = (self.bytes.len() - rest.len(), rest.len());
+        self.count_items(count)?;
+        if count * partition_bytes > left {
+            return Err(cut_short(()));
+        }
+        Ok(self.bytes.split_to(head + count * partition_bytes))
     }
 
     /// Null counts as empty.

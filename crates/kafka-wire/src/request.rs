@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::fetch::{Fetching, fetching};
 use crate::read::Reader;
 use crate::{Api, Code, Outcome, Topics};
 
@@ -126,30 +127,6 @@ impl Resource {
 
     /// The kind of a topic.
     pub const TOPIC: i8 = 2;
-}
-
-/// A request for records.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fetching {
-    /// How long the response may wait for `bytes_min`.
-    pub wait_ms: i32,
-    /// How many bytes make a response worth sending.
-    pub bytes_min: i32,
-    /// The most bytes of all partitions together.
-    pub bytes_max: i32,
-    /// The partitions.
-    pub topics: Topics<Wanted>,
-}
-
-/// What a consumer wants of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
-    /// The first offset.
-    pub offset: i64,
-    /// The most bytes.
-    pub bytes_max: i32,
-    /// The leader epoch that it takes for the present one, if it knows any.
-    pub epoch: Option<i32>,
 }
 
 /// The offset of a group in one partition.
@@ -302,7 +279,7 @@ fn more_partitions(from: &mut Reader) -> Outcome<Request> {
     Ok(Request::CreatePartitions { topics, is_dry_run: from.bool()? })
 }
 
-fn epoch(from: &mut Reader, since: i16) -> Outcome<Option<i32>> {
+pub(crate) fn epoch(from: &mut Reader, since: i16) -> Outcome<Option<i32>> {
     Ok(from.since(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
 }
 
@@ -354,17 +331,6 @@ fn new_topic(from: &mut Reader) -> Outcome<NewTopic> {
         replicas = i16::try_from(*most).unwrap_or(i16::MAX);
     }
     Ok(NewTopic { name, partitions, replicas, configs: from.list(named_text)? })
-}
-
-fn fetching(from: &mut Reader) -> Outcome<Fetching> {
-    let (_replica, wait_ms, bytes_min, bytes_max) = (from.i32()?, from.i32()?, from.i32()?, from.i32()?);
-    // The response never begins a session, so each request names all its partitions.
-    let (_isolation, _session_and_its_epoch) = (from.i8()?, from.since(7, Reader::i64)?);
-    let topics = from.topics(|from| {
-        let (epoch, offset, _start) = (epoch(from, 9)?, from.i64()?, from.since(5, Reader::i64)?);
-        Ok(Wanted { offset, bytes_max: from.i32()?, epoch })
-    })?;
-    Ok(Fetching { wait_ms, bytes_min, bytes_max, topics })
 }
 
 fn member(from: &mut Reader, instance_since: i16) -> Outcome<Member> {

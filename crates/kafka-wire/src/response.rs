@@ -1,5 +1,7 @@
 //! `Response`: the answers of a cluster with one broker.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::api::OFFERED;
@@ -40,7 +42,8 @@ pub enum Response {
     InitProducerId(Outcome<i64>),
     /// Each partition has the offset of the first record.
     Produce(Topics<Outcome<i64>>),
-    Fetch(Topics<Outcome<Fetched>>),
+    /// The answers of topics without new records are shared with later responses.
+    Fetch(Vec<Arc<FetchedTopic>>),
     /// Each partition has a time, an offset and an epoch, each of which is -1 if there is none.
     ListOffsets(Topics<Outcome<(i64, i64, i32)>>),
     FindCoordinator(Outcome<Node>),
@@ -90,6 +93,9 @@ pub struct Config {
     /// Whether the topic has that as its own.
     pub is_own: bool,
 }
+
+/// The name of a topic, and what a consumer gets of each partition.
+pub type FetchedTopic = (String, Vec<(i32, Outcome<Fetched>)>);
 
 /// The records of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -194,9 +200,10 @@ impl Response {
                 .i64(*id.as_ref().unwrap_or(&-1))
                 .i16(if id.is_ok() { 0 } else { -1 }),
             Response::Produce(topics) => out.topics(topics, produced).unthrottled_since(1),
-            Response::Fetch(topics) => {
-                out.unthrottled_since(1).since(7, |out| out.i16(0).i32(0)).topics(topics, fetched)
-            }
+            Response::Fetch(topics) => out
+                .unthrottled_since(1)
+                .since(7, |out| out.i16(0).i32(0))
+                .list(topics, |out, topic| out.topic(topic, fetched)),
             Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, listed),
             Response::FindCoordinator(found) => coordinator(out.unthrottled_since(1), found),
             Response::JoinGroup(outcome) => joined(out.unthrottled_since(2), outcome),

@@ -107,6 +107,37 @@ fn a_count_from_the_wire_reserves_nothing() {
     assert!(refusal.why.contains("at most 20000 items"), "{refusal}");
 }
 
+#[test]
+fn each_version_of_a_fetch_gives_its_topics_and_no_shorter_request_is_read() {
+    for version in 4..=11 {
+        let since = |first, bytes: &[u8]| if version >= first { bytes.to_vec() } else { Vec::new() };
+        let partition = |number: u8| {
+            let fields = [
+                vec![0, 0, 0, number],
+                since(9, &[0, 0, 0, 3]),
+                7_i64.to_be_bytes().into(),
+                since(5, &[9; 8]),
+            ];
+            [fields.concat(), vec![0, 0, 1, 0]].concat()
+        };
+        let topics = [
+            b"\0\0\0\x02\0\x02\xc3\xa9\0\0\0\x02".into(),
+            partition(5),
+            partition(0),
+            b"\0\x01b\0\0\0\0".into(),
+        ];
+        let body = Bytes::from([vec![0; 17], since(7, &[0; 8]), topics.concat()].concat());
+        let Ok(Request::Fetch(Fetching { topics, .. })) = Request::read(Api::Fetch, version, body.clone())
+        else {
+            unreachable!("version {version} is offered");
+        };
+        let wanted = Wanted { offset: 7, bytes_max: 256, epoch: (version >= 9).then_some(3) };
+        let read: Vec<_> = topics.iter().map(|topic| (topic.topic(), topic.to_keep().partitions())).collect();
+        assert_eq!(read, [("é", vec![(5, wanted), (0, wanted)]), ("b", Vec::new())]);
+        assert!((0..body.len()).all(|len| Request::read(Api::Fetch, version, body.slice(..len)).is_err()));
+    }
+}
+
 /// Returns bytes that are mostly small, so that they often pass for lengths.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![6 => Just(0), 3 => 0..4_u8, 1 => any::<u8>()], 0..120)
@@ -126,7 +157,11 @@ proptest! {
     fn any_request_is_read_or_refused_as_invalid(body in noise()) {
         for (api, lowest, highest) in OFFERED {
             for version in lowest..=highest {
-                let code = Request::read(api, version, body.clone().into()).err().map(|refusal| refusal.code);
+                let read = Request::read(api, version, body.clone().into());
+                if let Ok(Request::Fetch(fetching)) = &read {
+                    prop_assert!(fetching.topics.iter().all(|topic| topic.partitions().len() < body.len()));
+                }
+                let code = read.err().map(|refusal| refusal.code);
                 prop_assert!(matches!(code, None | Some(Code::InvalidRequest)));
             }
         }

@@ -155,8 +155,14 @@ impl Writer {
         topics: &Topics<T>,
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.list(topics, |out, (name, parts)| {
-            out.text(name).list(parts, |out, (number, part)| fields(out.i32(*number), part))
-        })
+        self.list(topics, |out, topic| out.topic(topic, &fields))
+    }
+
+    pub(crate) fn topic<T>(
+        &mut self,
+        (name, parts): &(String, Vec<(i32, T)>),
+        fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
+    ) -> &mut Writer {
+        self.text(name).list(parts, |out, (number, part)| fields(out.i32(*number), part))
     }
 }

@@ -1,16 +1,16 @@
 //! Answers a consumer's request for records. A log shows only durable records, so no consumer gets one that a crash could take.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Share;
-use kafka_wire::{Code, Fetched, Fetching, Outcome, Topics, Wanted};
+use kafka_wire::{Code, Fetched, FetchedTopic, Fetching, Outcome, Question, Wanted};
 use streams::{Mark, Stream, Topic};
 use tokio::time::{Instant, sleep_until};
 
 use crate::server::kafka::broker::{Caller, refusal};
 use crate::server::kafka::scan::{Filling, Part, scan};
-use crate::server::kafka::watch::{Answers, Partitions, Watch};
-use crate::server::rights::Scope;
+use crate::server::kafka::watch::Watch;
 
 /// The most bytes of one response, unless its first record has more.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
@@ -24,8 +24,12 @@ const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// One topic of a request.
 struct Asked {
     stream: Outcome<Stream>,
-    partitions: Partitions,
+    partitions: Vec<(i32, Wanted)>,
 }
+
+/// What it gets for the partitions of one topic, and for all topics.
+type Answers = Vec<(i32, Outcome<Fetched>)>;
+type Found = Vec<Arc<FetchedTopic>>;
 
 fn bytes(count: i32) -> usize {
     count.try_into().unwrap_or(0)
@@ -36,15 +40,16 @@ pub(super) async fn fetch(
     (caller, watch): (&Caller, &mut Watch),
     fetching: Fetching,
     share: &mut Share,
-) -> Topics<Outcome<Fetched>> {
+) -> Found {
     let Fetching { wait_ms, bytes_min, bytes_max, topics } = fetching;
     let until = Instant::now() + Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
     let room = &caller.broker.daemon.budget.answers;
-    watch.tidy();
+    watch.tidy(&caller.sender.rights);
     let found = loop {
         let filling = Filling::new(room, std::mem::take(share), bytes(bytes_max).min(RESPONSE_BYTES_MAX));
         let (found, filling) = read_all((caller, watch), &topics, filling).await;
-        let (written, has_failed) = (filling.written, found.iter().flatten().any(|(_, part)| part.is_err()));
+        let (written, has_failed) =
+            (filling.written, found.iter().flat_map(|topic| &topic.1).any(|(_, part)| part.is_err()));
         if let Some(lacking) = filling.lacks.filter(|_| written == 0) {
             drop(filling);
             // A consumer that gets no records asks again.
@@ -66,38 +71,40 @@ pub(super) async fn fetch(
             () = sleep_until(until) => {}
         }
     };
-    watch.tidy();
-    topics.into_iter().map(|(name, _)| name).zip(found).collect()
+    watch.tidy(&caller.sender.rights);
+    found
 }
 
 /// Only topics with new records need a thread.
 async fn read_all(
     (caller, watch): (&Caller, &mut Watch),
-    topics: &Topics<Wanted>,
+    topics: &[Question],
     mut filling: Filling,
-) -> (Vec<Answers>, Filling) {
+) -> (Found, Filling) {
     let mut unread = Vec::new();
-    let at_once = |(place, (name, partitions)): (usize, &(String, Partitions))| {
-        // A reload may have taken rights from the token since an earlier request.
-        let quiet = watch.quiet(name, partitions).filter(|_| caller.sender.rights.has_for(Scope::Read, name));
-        quiet.unwrap_or_else(|| {
+    let at_once = |(place, question): (usize, &Question)| {
+        watch.quiet(question).unwrap_or_else(|| {
+            let name = question.topic();
             let stream = caller.stream_to_read(name).inspect(|stream| watch.begin(name, stream));
-            let asked = Asked { stream, partitions: partitions.clone() };
+            let asked = Asked { stream, partitions: question.partitions() };
             let Some(answers) = asked.at_once(caller) else {
-                unread.push((place, asked));
-                return Answers::new();
+                unread.push((place, name.to_owned(), asked));
+                return Arc::default();
             };
-            watch.keep(name, partitions, &answers);
+            let answers = Arc::new((name.to_owned(), answers));
+            watch.keep(question, &answers);
             answers
         })
     };
-    let mut found: Vec<Answers> = topics.iter().enumerate().map(at_once).collect();
+    let mut found: Found = topics.iter().enumerate().map(at_once).collect();
     if unread.is_empty() {
         return (found, filling);
     }
     let read = move |caller: &Caller| {
-        for (place, asked) in unread {
-            found.get_mut(place).into_iter().for_each(|answers| *answers = asked.read(caller, &mut filling));
+        for (place, name, asked) in unread {
+            if let Some(own) = found.get_mut(place) {
+                *own = Arc::new((name, asked.read(caller, &mut filling)));
+            }
         }
         (found, filling)
     };

@@ -5,24 +5,23 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use kafka_wire::{Fetched, Outcome, Wanted};
+use kafka_wire::{FetchedTopic, Question};
 use streams::Stream;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
+
+use crate::server::rights::Rights;
 
 /// A trim and a removal give no signal, so a request begins with nothing that is older than this.
 const KEPT_FOR: Duration = Duration::from_secs(1);
 
 /// So many partitions may stay between two requests. A single request that waits can take as much memory.
 const PARTITIONS_MAX: usize = 16_384;
-
-/// What a request wants of the partitions of one topic, and what it gets.
-pub(super) type Partitions = Vec<(i32, Wanted)>;
-pub(super) type Answers = Vec<(i32, Outcome<Fetched>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {
@@ -32,28 +31,31 @@ pub(super) struct Watch {
     /// When its first topic was looked at, and how many answers of partitions it has got since.
     since: Option<Instant>,
     partitions: usize,
+    /// Those of the token when it got these answers.
+    rights: Option<Arc<Rights>>,
 }
 
 #[derive(Debug)]
 struct Watched {
     /// It has seen all changes from before the last look at the topic.
     changes: Receiver<()>,
-    quiet: Option<(Partitions, Answers)>,
+    quiet: Option<(Question, Arc<FetchedTopic>)>,
 }
 
 impl Watch {
-    /// Forgets everything if it is too old or too large. No request may be under way.
-    pub(super) fn tidy(&mut self) {
-        if self.partitions > PARTITIONS_MAX || self.since.is_some_and(|since| since.elapsed() > KEPT_FOR) {
-            *self = Watch::default();
+    /// Forgets everything if it is too old or too large, or if a reload has changed the rights. No request may be under way.
+    pub(super) fn tidy(&mut self, rights: &Arc<Rights>) {
+        let is_old = self.since.is_some_and(|since| since.elapsed() > KEPT_FOR);
+        if is_old || self.partitions > PARTITIONS_MAX || self.rights.as_ref() != Some(rights) {
+            *self = Watch { rights: Some(Arc::clone(rights)), ..Watch::default() };
         }
     }
 
     /// Returns the answers that the same question has got, unless the topic has changed since.
-    pub(super) fn quiet(&self, topic: &str, asked: &Partitions) -> Option<Answers> {
-        let watched = self.topics.get(topic)?;
+    pub(super) fn quiet(&self, asked: &Question) -> Option<Arc<FetchedTopic>> {
+        let watched = self.topics.get(asked.topic())?;
         let (before, answers) = watched.quiet.as_ref()?;
-        (before == asked && matches!(watched.changes.has_changed(), Ok(false))).then(|| answers.clone())
+        (before == asked && matches!(watched.changes.has_changed(), Ok(false))).then(|| Arc::clone(answers))
     }
 
     /// Notices the changes of a topic from now on. This has to come before each look at it.
@@ -68,12 +70,13 @@ impl Watch {
     }
 
     /// Keeps the answers of a look that has found no records, unless one of them is a refusal.
-    pub(super) fn keep(&mut self, topic: &str, asked: &Partitions, answers: &Answers) {
+    pub(super) fn keep(&mut self, asked: &Question, answers: &Arc<FetchedTopic>) {
+        let (topic, partitions) = &**answers;
         if let Some(watched) =
-            self.topics.get_mut(topic).filter(|_| answers.iter().all(|(_, one)| one.is_ok()))
+            self.topics.get_mut(topic).filter(|_| partitions.iter().all(|(_, one)| one.is_ok()))
         {
-            watched.quiet = Some((asked.clone(), answers.clone()));
-            self.partitions += asked.len();
+            watched.quiet = Some((asked.to_keep(), Arc::clone(answers)));
+            self.partitions += partitions.len();
         }
     }
 
