@@ -21,13 +21,14 @@ from kafka.protocol.old.commit import OffsetCommitRequest, OffsetFetchRequest
 import test_otlp
 from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
 from hold import until
+from journal_objects import unpacked
 from own_network import apart
 from servers import Process
 from table_reader import read_column
 from test_named_streams import column, sealed, send, troubles
 from test_overtaken import ask_broker, error_codes
 
-FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/journal-1"
+FIXTURES = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures"
 AWAY = (503, "SlowDown")
 
 
@@ -43,6 +44,10 @@ def by_sql(member: Member, sql: str, status: int = 200) -> typing.Any:
 
 def journal(member: Member) -> dict[str, bytes]:
     return {name: body for name, body in member.way.minio.objects().items() if "/_journal/" in name or "/_logs/" in name}
+
+
+def in_journal(member: Member) -> bytes:
+    return b"".join(map(unpacked, journal(member).values()))
 
 
 def fill(member: Member) -> None:
@@ -95,12 +100,37 @@ def test_after_a_lost_machine_an_empty_one_has_every_acknowledged_change(members
     assert "erase" in first.ask("/v1/streams/orders/truncate?last=3", 400, "POST")["detail"]
 
 
+def start_on(member: Member, fixture: str) -> None:
+    for path in (path for path in (FIXTURES / fixture).rglob("*") if path.is_file()):
+        member.way.minio.put("shared", f"tables/{path.relative_to(FIXTURES / fixture)}", path.read_bytes())
+    member.join()
+
+
 def test_a_stored_journal_opens_and_goes_on(members: list[Member]) -> None:
-    first = members[0]
-    for path in (path for path in FIXTURE.rglob("*") if path.is_file()):
-        first.way.minio.put("shared", f"tables/{path.relative_to(FIXTURE)}", path.read_bytes())
-    first.join()
-    expect_filled(first)
+    start_on(members[0], "journal-1")
+    expect_filled(members[0])
+
+
+def test_a_stored_journal_with_compressed_extents_opens(members: list[Member]) -> None:
+    start_on(members[0], "journal-1-packed")
+    assert [line["text"] for line in members[0].lines("a")] == [json.dumps({"n": n, "text": "long " * 1000}) for n in (1, 2)]
+
+
+def test_long_records_are_compressed_in_the_bucket_and_come_back_from_entries_and_parts(members: list[Member]) -> None:
+    first, second, _ = members
+    first.join(*HELD)
+    texts = [json.dumps({"n": n, "text": f"{n} is long " * 50_000}) for n in range(40)]
+    for batch in (texts[:1], texts[1:20], texts[20:21]):
+        first.post("a", "\n".join(batch).encode())
+    # A removal forces a checkpoint.
+    send(first, "removed", 1)
+    first.ask("/v1/streams/removed", method="DELETE")
+    for batch in (texts[21:39], texts[39:]):
+        first.post("a", "\n".join(batch).encode())
+    first.lose()
+    assert sum(map(len, journal(first).values())) < sum(map(len, texts)) / 10
+    second.join(*HELD, "--take-over")
+    assert [line["text"] for line in second.lines("a")] == texts
 
 
 def test_without_the_promise_a_death_needs_a_person_and_the_loser_keeps_its_records(members: list[Member]) -> None:
@@ -257,6 +287,26 @@ def test_a_standby_that_stops_refuses_the_requests_that_it_holds(members: list[M
         assert answer.status == 503 and b"reaches no owner" in answer.read()
 
 
+def test_a_standby_that_stops_ends_the_answers_that_have_no_end_after_a_whole_item(members: list[Member]) -> None:
+    first, second, _ = members
+    first.join()
+    second.join()
+    # The records are longer than the pieces of an answer, and the buffers of the sockets cannot take all of them.
+    first.post("long", (json.dumps({"text": "x" * 300_000}) + "\n").encode() * 40)
+    send(first, "a", 1)
+    lines, events = "application/x-ndjson", "text/event-stream"
+    asked = [(f"streams/{name}/records?follow", kind) for name in ("a", "long") for kind in (lines, events)]
+    answers = [second.open(f"/v1/{path}", Accept=kind) for path, kind in [*asked, ("streams/long/records", lines), ("events", events)]]
+    begun = [answer.read(1) for answer in answers]
+    assert second.process
+    second.process.terminate()
+    # An answer that is broken off raises an error here.
+    *followed, whole, of_page = (own + answer.read() for own, answer in zip(begun, answers, strict=True))
+    assert second.process.wait(15) == 0 and whole.count(b"\n") == 40 and of_page.endswith(b"\n\n")
+    for text, (_, kind) in zip(followed, asked, strict=True):
+        assert text.endswith(b"}\n\n" if kind == events else b"}\n")
+
+
 @pytest.mark.waits
 def test_a_stalled_owner_is_overtaken_acknowledges_nothing_more_and_stands_by(members: list[Member]) -> None:
     first, second, _ = members
@@ -339,19 +389,20 @@ def test_old_records_come_from_the_bucket_only_when_somebody_reads_them(members:
     assert [json.loads(line["text"])["text"] for line in second.lines("a", "consumer=slow")] == texts
 
 
-@pytest.mark.parametrize("ack", ["disk", "bucket"])
-def test_an_erasure_and_a_removal_reach_the_journal(members: list[Member], ack: str) -> None:
+@pytest.mark.parametrize(("ack", "copies"), [("disk", 1), ("bucket", 1), ("bucket", 1000)])
+def test_an_erasure_and_a_removal_reach_the_journal(members: list[Member], ack: str, copies: int) -> None:
     first = members[0]
     first.join("--ack", ack, "--grace", "1s")
     for stream in ("people", "removed", "kept"):
-        first.post(stream, json.dumps({"secret": f"of-{stream}"}).encode())
-    until(lambda: b"of-kept" in b"".join(journal(first).values()), "the journal has all")
+        first.post(stream, json.dumps({"secret": f"of-{stream}" * copies}).encode())
+    until(lambda: b"of-kept" * copies in in_journal(first), "the journal has all")
+    assert b"of-people" * copies in in_journal(first)
     first.ask("/v1/streams/removed", method="DELETE")
-    assert b"of-removed" not in b"".join(journal(first).values())
+    assert b"of-removed" not in in_journal(first)
     first.open("/v1/streams/people/erasures", "POST", b"[1]").read()
     until(lambda: first.ask("/v1/streams/people/erasures")["in_log"] == 0, "the record has left the log")
-    left = b"".join(journal(first).values())
-    assert b"of-people" not in left and b"of-kept" in left
+    left = in_journal(first)
+    assert b"of-people" not in left and b"of-kept" * copies in left
 
 
 def test_any_daemon_serves_the_fresh_tables_of_another_namespace_or_says_why_not(members: list[Member]) -> None:

@@ -23,6 +23,7 @@ use crate::reports::served_log::RECORD_BYTES_MAX;
 use crate::reports::table::ConsumerReport;
 use crate::server::http::api::Api;
 use crate::server::http::call::{Call, Client, blocking};
+use crate::server::http::endless::endless;
 use crate::server::http::headers::{IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parsed, single};
 use crate::server::http::intake::unpacked;
 use crate::server::http::log_stream::{RUNS_BEHIND_MAX, RecordStream, Wanted};
@@ -195,7 +196,8 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
         drop(place);
     });
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
-    Ok(streamed(kind, Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>))))
+    let body = Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>));
+    Ok(if follows { endless(kind, body) } else { streamed(kind, body) })
 }
 
 fn say_joined(call: &Call, stream: &Stream, consumer: &str) {

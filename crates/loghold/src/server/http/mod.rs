@@ -8,6 +8,7 @@ mod call;
 mod coverage;
 #[expect(clippy::unnecessary_wraps, reason = "all routes have one signature")]
 mod elastic;
+mod endless;
 mod envelope;
 mod events;
 mod given;

@@ -27,12 +27,13 @@ use crate::reports::table::PlannedTable;
 use crate::server::http::LOOK_EVERY;
 use crate::server::http::api::{Api, unix_ms};
 use crate::server::http::call::{Call, blocking};
+use crate::server::http::endless::endless;
 use crate::server::http::events::{Place, written};
 use crate::server::http::headers::{LAST_EVENT_ID, parsed};
 use crate::server::http::history::{History, Sample};
 use crate::server::http::log::LogReport;
 use crate::server::http::parameters::{Nothing, Switch, is_on};
-use crate::server::http::reply::{EVENTS, Json, Problem, streamed};
+use crate::server::http::reply::{EVENTS, Json, Problem};
 use crate::server::jobs::{JobReport, shown_without_secrets};
 use crate::server::rights::{Rights, Scope};
 
@@ -209,7 +210,7 @@ pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>
                 blocking(move || Ok(written("", "overview", &overview_for(&own.0, &own.1)))).await.ok()?;
             Some((Ok::<_, Infallible>(text), (api, rights, place, LOOK_EVERY)))
         });
-        return Ok(streamed(EVENTS, Body::from_stream(overviews.take_until(end_of(api.daemon.running())))));
+        return Ok(endless(EVENTS, Body::from_stream(overviews.take_until(end_of(api.daemon.running())))));
     }
     let state = |id: &str| {
         if with_overview {
@@ -230,7 +231,7 @@ pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>
         Some((text, Some(overviews)))
     });
     let events = select(events, overviews).take_until(end_of(api.daemon.running()));
-    Ok(streamed(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
+    Ok(endless(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
 }
 
 pub(super) fn overview(api: &Api) -> Overview {

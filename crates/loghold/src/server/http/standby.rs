@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::server::access::Credentials;
 use crate::server::forward::Peer;
+use crate::server::http::endless::until_stop;
 use crate::server::http::permission::expect_permitted;
 use crate::server::http::protocol::Protocol;
 use crate::server::http::reply::{PLAIN_METRICS, Problem, text};
@@ -77,6 +78,7 @@ async fn pass_on(
     // The client has shown no token yet, so the answer names no machine.
     let unreached =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
+    let running = way.1.clone();
     let (line, _) = connect(way, Port::Operators, Peer::accepted_line).await.map_err(unreached)?;
     let mut request = request.map(Body::new);
     *request.version_mut() = request.version().min(Version::HTTP_11);
@@ -89,5 +91,5 @@ async fn pass_on(
     let only_reads = request.method().is_safe() || request.uri().path() == "/v1/query";
     let effect = if only_reads { "" } else { ", and a change may still appear" };
     let gone = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
-    Ok(line.send(request).await.map_err(gone)?.map(Body::new))
+    Ok(until_stop(line.send(request).await.map_err(gone)?.map(Body::new), running))
 }
