@@ -4,6 +4,7 @@ import contextlib
 import os
 import pty
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -111,6 +112,24 @@ def test_a_yes_does_not_reach_a_stream_that_was_made_again(daemon: Daemon, words
         send(daemon, "a", 7)
     assert ended(command)[0] == 1
     assert daemon.run("query", "-o", "raw", "SELECT n FROM a").stdout.split() == ["7"]
+
+
+@pytest.mark.parametrize(("words", "code"), [(("rm-consumer", "a", "mailer"), 3), (("resume", "a"), 0), (("pin", "a", "--cancel"), 0)])
+def test_a_command_whose_answer_was_lost_says_that_it_may_have_done_the_work(daemon: Daemon, words: tuple[str, ...], code: int) -> None:
+    send(daemon, "a", 1)
+    daemon.ask("/v1/streams/a/consumers/mailer?position=1", method="PUT")
+    with socket.create_server(("127.0.0.1", 0)) as between:
+        between.settimeout(RUN_SECONDS_MAX)
+        asking = [daemon.binary, "stream", *words, "--server", str(between.getsockname()[1])]
+        with subprocess.Popen(asking, env=daemon.environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as command:
+            for is_lost in (True, False):
+                with between.accept()[0] as near, socket.create_connection(("127.0.0.1", 9700), RUN_SECONDS_MAX) as far:
+                    far.sendall(near.recv(1 << 16).replace(b"\r\n", b"\r\nconnection: close\r\n", 1))
+                    answer = b"".join(iter(lambda: far.recv(1 << 16), b""))
+                    near.sendall(b"" if is_lost else answer)
+            own_code, said = ended(command)
+    assert own_code == code and "its first try may have" in said
+    assert "first try" not in daemon.run("stream", *words, code=code).stderr
 
 
 def test_a_removal_that_is_repeated_does_not_reach_the_next_stream_of_its_name(members: list[Member]) -> None:

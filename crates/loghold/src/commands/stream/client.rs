@@ -46,6 +46,8 @@ pub(crate) struct Client {
     has_answered: Cell<bool>,
     /// Whether a try of the last request may have had an effect that the daemon has not confirmed.
     pub(super) is_in_doubt: Cell<bool>,
+    /// Whether the last request was sent again after a try that may have reached the daemon.
+    is_repeated: Cell<bool>,
 }
 
 /// Why a try has failed.
@@ -88,6 +90,7 @@ impl Client {
             patience: PATIENCE,
             has_answered: Cell::new(false),
             is_in_doubt: Cell::new(false),
+            is_repeated: Cell::new(false),
         })
     }
 
@@ -152,6 +155,13 @@ impl Client {
         self.has_answered.get() || self.is_in_doubt.get()
     }
 
+    /// The daemon has found nothing to do for the last request. Says so if that may be the work of this very command.
+    pub(super) fn doubt_nothing_done(&self, what: &str) {
+        if self.is_repeated.get() {
+            self.notes.say(&format!("the request was sent again, so its first try may have {what}"));
+        }
+    }
+
     /// Returns the failure for an answer that no daemon of this version would give.
     pub(super) fn foreign(&self, what: &str) -> Failure {
         Failure::new(
@@ -164,6 +174,7 @@ impl Client {
     async fn repeat<T>(&self, attempt: impl AsyncFn() -> Result<T, Miss>) -> Outcome<T> {
         let clock = Clock::system();
         self.is_in_doubt.set(false);
+        self.is_repeated.set(false);
         let (began, mut is_told) = (clock.monotonic(), false);
         loop {
             let (failure, pause) = match attempt().await {
@@ -178,6 +189,7 @@ impl Client {
             if self.has_answered.get() && !std::mem::replace(&mut is_told, true) {
                 self.notes.say(&format!("{}; trying again", failure.message));
             }
+            self.is_repeated.set(self.has_connected());
             tokio::time::sleep(pause).await;
         }
     }

@@ -59,6 +59,7 @@ pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) 
     let paths = &report.known.cancelled;
     if paths.is_empty() {
         client.notes.say("no pin was under way; to undo one that is finished, pin the type from before");
+        client.doubt_nothing_done("cancelled one");
     }
     print_object(settings.format, &report, || {
         paths.iter().map(|path| ("cancelled", format!("the pin of {path}"))).collect()

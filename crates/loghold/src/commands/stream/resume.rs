@@ -14,6 +14,10 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
     let client = Client::new(server, settings)?;
     let answer: Value =
         runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name, "pause"], &[])))?;
-    let outcome = if answer.get("was_paused") == Some(&Value::Bool(true)) { "resumed" } else { "not paused" };
+    let was_paused = answer.get("was_paused") == Some(&Value::Bool(true));
+    if !was_paused {
+        client.doubt_nothing_done("ended a pause");
+    }
+    let outcome = if was_paused { "resumed" } else { "not paused" };
     print_object(settings.format, &answer, || vec![(outcome, name.to_owned())])
 }

@@ -67,6 +67,10 @@ pub(super) fn consumer(
 ) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
     let request = || client.request(Method::DELETE, &[stream, "consumers", name], &[]);
-    let left: Value = runtime()?.block_on(client.ask(request))?;
+    let left: Value = runtime()?.block_on(client.ask(request)).inspect_err(|failure| {
+        if failure.exit == Exit::NotFound {
+            client.doubt_nothing_done("removed the consumer");
+        }
+    })?;
     print_object(settings.format, &left, || vec![("removed", format!("the consumer {name} of {stream}"))])
 }
