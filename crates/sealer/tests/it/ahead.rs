@@ -1,7 +1,7 @@
 //! Tests that a sealer with a backlog makes the next chunk while it publishes one, and that this changes no chunk.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use rtrans::{Log, TransId, TypeNo};
@@ -11,7 +11,7 @@ use crate::world::{Memory, World, plan_with};
 
 /// Sends the name of each job that has ended.
 #[derive(Debug)]
-struct Jobs(Sender<String>);
+struct Jobs(SyncSender<String>);
 
 impl WorkGuard for Jobs {
     fn admit(&self, _: &str) -> Result<bool, Error> {
@@ -42,7 +42,7 @@ fn append(log: &Log, names: &str) {
 
 /// Returns a sealer that has sealed one chunk and made the second, and the jobs that end from now on.
 fn one_ahead(world: &World, log: &Log) -> (Sealer, Receiver<String>) {
-    let (sender, jobs) = channel();
+    let (sender, jobs) = sync_channel(16);
     let (source, scratch) =
         (Source::Reader(log.reader().clone()), Scratch::default().guarded_by(Arc::new(Jobs(sender))));
     let sealer = Sealer::open_on(plan(2), source, &world.memory.store(), &world.time.clock()).unwrap();
