@@ -148,6 +148,11 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations: {code: journal_grows, summary: "{{ $labels.instance }} cannot remove old objects from its journal"}
+      - alert: LogholdJournalDamaged
+        expr: loghold_condition{code="journal_damaged"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: journal_damaged, summary: "{{ $labels.instance }} cannot fetch old records from its journal"}
       - alert: LogholdConsumerStuck
         expr: loghold_stream_condition{code="consumer_stuck"} > 0 or on (job, instance) loghold_condition{code="consumer_stuck"} > 0
         for: 15m

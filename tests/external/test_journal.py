@@ -365,6 +365,12 @@ def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_t
     assert third.role() is None and "asks for no key" in third.said()
 
 
+def broken_off(member: Member) -> bytes:
+    with pytest.raises(http.client.IncompleteRead) as broken:
+        member.open("/v1/streams/a/records").read()
+    return broken.value.partial
+
+
 def test_old_records_come_from_the_bucket_only_when_somebody_reads_them(members: list[Member]) -> None:
     first, second, _ = members
     first.join(*HELD, "--seal-after", "1ms")
@@ -383,10 +389,15 @@ def test_old_records_come_from_the_bucket_only_when_somebody_reads_them(members:
     second.run("backup", second.place / "data", second.place / "copy")
     assert second.run("log", "--log", second.place / "copy/streams/a/log", "read", "1", "-o", "raw").stdout.count(texts[0]) == 1
     second.way.fault = lambda _, path: AWAY if "_logs" in path else None
-    with contextlib.suppress(http.client.IncompleteRead):
-        assert not any("id" in line for line in second.lines("a"))
+    assert b'"id"' not in broken_off(second) and troubles(second) == []
     second.way.fault = lambda *_: None
+    [(name, body)] = [(name, body) for name, body in journal(second).items() if texts[0].encode() in body]
+    second.way.minio.put("shared", name, body.replace(texts[0][:16].encode(), b"x" * 16))
+    assert name.removeprefix("tables/").encode() in broken_off(second)
+    until(lambda: "journal_damaged" in troubles(second), "the damage is reported")
+    second.way.minio.put("shared", name, body)
     assert [json.loads(line["text"])["text"] for line in second.lines("a", "consumer=slow")] == texts
+    until(lambda: "journal_damaged" not in troubles(second), "the damage is over")
 
 
 @pytest.mark.parametrize(("ack", "copies"), [("disk", 1), ("bucket", 1), ("bucket", 1000)])

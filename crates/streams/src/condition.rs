@@ -45,6 +45,8 @@ pub enum Concern {
     JournalBehind,
     /// The checkpoints of the journal fail, so that it only grows.
     JournalGrows,
+    /// An object of the journal is missing or damaged, and a reader needs its records.
+    JournalDamaged,
 }
 
 /// Something that needs a person.

@@ -107,7 +107,7 @@ pub(super) const ALLOWED_IN_DAEMON: &[Allowed] = &[
         reason: "what the system says of this process stands in /proc",
     },
     Allowed {
-        file: "crates/loghold/src/server/http/query.rs",
+        file: "crates/loghold/src/server/http/reply.rs",
         kinds: &[Clocks],
         reason: "the last words of an answer reach the socket before it is broken off",
     },

@@ -91,6 +91,10 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
             "journal_grows",
             "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures and removals wait for that.",
         ),
+        Concern::JournalDamaged => (
+            "journal_damaged",
+            "Put the object back from a copy or an earlier version. Otherwise move the consumers past its records, whose rows stay in the table once they are sealed.",
+        ),
         Concern::RelayStuck => {
             ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
         }

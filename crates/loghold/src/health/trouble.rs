@@ -14,7 +14,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
-pub(crate) const CODES: [(&str, &str); 38] = [
+pub(crate) const CODES: [(&str, &str); 39] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -44,6 +44,7 @@ pub(crate) const CODES: [(&str, &str); 38] = [
     ("namespace_lost", PAGE),
     ("journal_behind", PAGE),
     ("journal_grows", TICKET),
+    ("journal_damaged", PAGE),
     ("follower_stuck", PAGE),
     ("settings_refused", TICKET),
     ("certificate_ends", TICKET),

@@ -4,7 +4,7 @@ use axum::body::Body;
 use budget::Share;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use futures_util::stream::unfold;
+use futures_util::stream::{once, unfold};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Response};
 use rtrans::TransId;
@@ -30,7 +30,7 @@ use crate::server::http::log_stream::{RUNS_BEHIND_MAX, RecordStream, Wanted};
 use crate::server::http::parameters::{
     Age, Beginning, Count, Nothing, Record, Rule, Safety, Size, Switch, TypeNo, is_on,
 };
-use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, streamed};
+use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, break_off, streamed};
 use crate::server::rights::Scope;
 
 /// The default number of records in an answer that does not follow the log.
@@ -191,12 +191,16 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let begun = blocking(move || Ok((stream.read(&read)?, is_named.then(|| stream.reader()).transpose()?)));
     let ((follow, rollback), named) = begun.await?;
     let memory = daemon.budget.answers.clone();
-    tokio::task::spawn_blocking(move || {
-        RecordStream::new(follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running);
-        drop(place);
+    let sending = tokio::task::spawn_blocking(move || {
+        let _place = place;
+        RecordStream::new(follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running)
+    });
+    // The answer to a follower claims no end, and it asks again.
+    let end = once(async move {
+        if follows || sending.await.unwrap_or(false) { None } else { Some(Err(break_off().await)) }
     });
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
-    let body = Body::from_stream(runs.map(Ok::<_, std::convert::Infallible>));
+    let body = Body::from_stream(runs.map(Ok).chain(end.filter_map(std::future::ready)));
     Ok(if follows { endless(kind, body) } else { streamed(kind, body) })
 }
 

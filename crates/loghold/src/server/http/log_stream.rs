@@ -87,10 +87,10 @@ impl RecordStream {
     }
 
     /// Sends records until there are no more, the reader disconnects, or the server ends. A rollback of the record
-    /// that the reader has named comes first. Blocks the thread.
-    pub(super) fn send(mut self, rollback: Option<&Error>, running: &watch::Receiver<()>) {
+    /// that the reader has named comes first. Blocks the thread. Returns false if it could not send all that was asked for.
+    pub(super) fn send(mut self, rollback: Option<&Error>, running: &watch::Receiver<()>) -> bool {
         if rollback.is_some_and(|rollback| !self.tell(rollback)) {
-            return;
+            return false;
         }
         let mut looks = 0;
         while self.left > 0 {
@@ -100,7 +100,7 @@ impl RecordStream {
                     let is_listening = self.out.flush().is_ok() && running.has_changed().is_ok();
                     self.out.share = None;
                     if !self.reading.follows || !is_listening {
-                        return;
+                        return !self.reading.follows;
                     }
                     self.next(LOOK_EVERY)
                 }
@@ -115,10 +115,10 @@ impl RecordStream {
                 Err(error) => self.tell(&error) && self.can_continue(&error),
             };
             if !goes_on {
-                return;
+                return false;
             }
         }
-        drop(self.out.flush());
+        self.out.flush().is_ok()
     }
 
     fn next(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {

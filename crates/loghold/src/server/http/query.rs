@@ -1,8 +1,6 @@
 //! `POST /v1/query`: takes SQL, and streams the answer of the engine.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -20,16 +18,13 @@ use crate::server::http::call::Call;
 use crate::server::http::headers::accepted;
 use crate::server::http::intake::unpacked;
 use crate::server::http::parameters::Nothing;
-use crate::server::http::reply::{Problem, streamed, text};
+use crate::server::http::reply::{Problem, break_off, streamed, text};
 use crate::server::query::{Piece, Tables};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// So much of an answer is held back, so that most failures can still choose its status.
 const HELD_BYTES: usize = 512 << 10;
-
-/// How long the last words of an answer get to reach the socket before the connection is broken.
-const FLUSH: Duration = Duration::from_millis(100);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -67,10 +62,7 @@ pub(super) async fn answer(
         }
     };
     let rest = stream::unfold(Some(pieces), move |pieces| async move {
-        let Some(mut pieces) = pieces else {
-            tokio::time::sleep(FLUSH).await;
-            return Some((Err(io::Error::other("the query has failed")), None));
-        };
+        let Some(mut pieces) = pieces else { return Some((Err(break_off().await), None)) };
         match next(&mut pieces).await {
             Ok(piece) => Some((Ok(piece?), Some(pieces))),
             Err(fault) => Some((Ok(last_words(format, &fault)), None)),

@@ -87,6 +87,12 @@ pub(super) fn streamed(kind: &'static str, body: Body) -> Response<Body> {
     answer
 }
 
+/// Returns the end of such an answer that must not look complete. Its last words get a moment to reach the socket first.
+pub(super) async fn break_off() -> std::io::Error {
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    std::io::Error::other("the answer is incomplete")
+}
+
 fn of_kind(kind: &'static str, body: Body) -> Response<Body> {
     let mut answer = Response::new(body);
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));

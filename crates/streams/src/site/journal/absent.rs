@@ -1,5 +1,6 @@
 //! Fetches the old files of a log from the journal, when somebody reads their records.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -19,6 +20,8 @@ pub(crate) struct OldFiles {
     pub(super) image: Arc<Mutex<Image>>,
     /// Held while an extent is in memory, so that many consumers take no more than one.
     pub(super) turn: Arc<Mutex<()>>,
+    /// The files whose last fetch has met a damaged object, by their folders and numbers.
+    pub(super) damaged: Arc<Mutex<BTreeMap<(String, u64), Error>>>,
 }
 
 #[derive(Debug)]
@@ -30,7 +33,22 @@ impl OldFiles {
         let shelf = Shelf::new(store, namespace, 1)?;
         let after = shelf.list()?.base().map_or(0, |base| base.place().0) + 1;
         let image = shelf.read(after, &|| ())?.unwrap_or_default().image;
-        Ok(OldFiles { shelf, image: Arc::new(Mutex::new(image)), turn: Arc::default() })
+        Ok(OldFiles {
+            shelf,
+            image: Arc::new(Mutex::new(image)),
+            turn: Arc::default(),
+            damaged: Arc::default(),
+        })
+    }
+
+    /// Says which damage a reader has met in a file that its log still has. It waits for nothing.
+    pub(super) fn damage(&self) -> Option<String> {
+        let damaged = locked(&self.damaged).clone();
+        let is_kept = |folder: &str, number| {
+            locked(&self.image).log(folder).is_some_and(|log| log.files.contains_key(number))
+        };
+        let ((folder, _), error) = damaged.iter().find(|((folder, number), _)| is_kept(folder, number))?;
+        Some(format!("old records of {folder} cannot be fetched from the bucket: {error}"))
     }
 
     pub(crate) fn of(&self, table: &str) -> Arc<dyn AbsentFiles> {
@@ -40,7 +58,7 @@ impl OldFiles {
 
 impl AbsentFiles for OfLog {
     fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()> {
-        let OfLog(OldFiles { shelf, image, turn }, folder) = self;
+        let OfLog(OldFiles { shelf, image, turn, damaged }, folder) = self;
         let file = locked(image).log(folder).and_then(|log| log.files.get(&number).cloned());
         let unknown = || {
             io::Error::other(
@@ -49,10 +67,15 @@ impl AbsentFiles for OfLog {
         };
         for extent in file.filter(|file| file.head.0 == head).ok_or_else(unknown)?.extents {
             let _turn = locked(turn);
-            let failed =
-                |error| io::Error::other(format!("old records cannot be fetched from the bucket: {error}"));
+            let failed = |error: Error| {
+                if matches!(error, Error::Tables(sealer::Error::Damaged { .. })) {
+                    locked(damaged).insert((folder.clone(), number), error.clone());
+                }
+                io::Error::other(format!("old records cannot be fetched from the bucket: {error}"))
+            };
             into.write_all(&shelf.get_extent(extent).map_err(failed)?)?;
         }
+        locked(damaged).remove(&(folder.clone(), number));
         Ok(())
     }
 }

@@ -107,7 +107,8 @@ impl Journal {
         let before = Standing::of(dir)?;
         dir.note_touches();
         let shelf = Shelf::new(tenure.store(), tenure.namespace(), settings.transfers)?;
-        let old_files = OldFiles { shelf: shelf.clone(), image: Arc::default(), turn: Arc::default() };
+        let (image, turn, damaged) = Default::default();
+        let old_files = OldFiles { shelf: shelf.clone(), image, turn, damaged };
         let shared = Arc::new(Shared {
             settings,
             before,
@@ -309,6 +310,7 @@ impl Journal {
     /// It waits for nothing.
     pub(crate) fn health(&self) -> Vec<Condition> {
         let (now, refusal) = (self.shared.clock.monotonic(), self.expect_taking().err());
+        let damage = self.old_files.damage().map(|what| Concern::JournalDamaged.because(what));
         self.shared.marks.read(|state| {
             let behind = Some(state.behind(now)).filter(|behind| *behind > WAIT_MAX).map(|behind| {
                 format!(
@@ -330,6 +332,7 @@ impl Journal {
                 .map(|what| Concern::JournalBehind.because(what))
                 .into_iter()
                 .chain(sweep)
+                .chain(damage)
                 .collect()
         })
     }
