@@ -129,9 +129,10 @@ def appends(start: Start) -> None:
     report("16 senders, p99", 1000 * statistics.quantiles(repeat(16, 10, lambda _: owner.append()), n=100)[-1], "ms", 450)
     dice = random.Random(1)
     batch = "".join(json.dumps(flat_event(number, dice), separators=(",", ":")) + "\n" for number in range(25_000)).encode()
-    began = time.monotonic()
-    rate = 25_000 * len(repeat(12, 10, lambda _: owner.append(batch))) / (time.monotonic() - began)
-    print(f"12 senders with batches of 25,000: {rate:,.0f} records a second ({at_least(rate, 300_000)})", flush=True)
+    for name, seconds in (("12 senders with batches of 25,000", 10), ("  in the next half minute, while appends wait for sealing", 30)):
+        began = time.monotonic()
+        rate = 25_000 * len(repeat(12, seconds, lambda _: owner.append(batch))) / (time.monotonic() - began)
+        print(f"{name}: {rate:,.0f} records a second ({at_least(rate, 300_000)})", flush=True)
 
 
 def take_overs(start: Start) -> None:
@@ -167,7 +168,8 @@ def costs(start: Start, bucket: FarBucket, seconds: float) -> None:
     def send(sender: int) -> None:
         owner.append(stream=f"t{sender}")
 
-    repeat(100, 10, send)
+    # Making a table and its first chunk takes requests that a month has only once.
+    repeat(100, 90, send)
     whole, of_journal = bucket.dollars_during(lambda: repeat(100, seconds, send))
     report("a month with a standby and 100 busy streams", whole, "dollars", 65)
     report("  without the requests for their tables", of_journal, "dollars", 65)
