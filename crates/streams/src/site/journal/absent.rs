@@ -21,8 +21,11 @@ pub(crate) struct OldFiles {
     /// Held while an extent is in memory, so that many consumers take no more than one.
     pub(super) turn: Arc<Mutex<()>>,
     /// The files whose last fetch has met a damaged object, by their folders and numbers.
-    pub(super) damaged: Arc<Mutex<BTreeMap<(String, u64), Error>>>,
+    pub(super) damaged: Arc<Mutex<BTreeMap<(String, u64), Damage>>>,
 }
+
+/// The head of a file, which tells it from one of a later stream with the same folder, and what is wrong with it.
+type Damage = (Vec<u8>, Error);
 
 #[derive(Debug)]
 struct OfLog(OldFiles, String);
@@ -44,10 +47,11 @@ impl OldFiles {
     /// Says which damage a reader has met in a file that its log still has. It waits for nothing.
     pub(super) fn damage(&self) -> Option<String> {
         let damaged = locked(&self.damaged).clone();
-        let is_kept = |folder: &str, number| {
-            locked(&self.image).log(folder).is_some_and(|log| log.files.contains_key(number))
+        let is_kept = |(folder, number): &(String, u64), head: &[u8]| {
+            let image = locked(&self.image);
+            image.log(folder).and_then(|log| log.files.get(number)).is_some_and(|file| file.head.0 == head)
         };
-        let ((folder, _), error) = damaged.iter().find(|((folder, number), _)| is_kept(folder, number))?;
+        let ((folder, _), (_, error)) = damaged.iter().find(|(file, (head, _))| is_kept(file, head))?;
         Some(format!("old records of {folder} cannot be fetched from the bucket: {error}"))
     }
 
@@ -69,7 +73,7 @@ impl AbsentFiles for OfLog {
             let _turn = locked(turn);
             let failed = |error: Error| {
                 if matches!(error, Error::Tables(sealer::Error::Damaged { .. })) {
-                    locked(damaged).insert((folder.clone(), number), error.clone());
+                    locked(damaged).insert((folder.clone(), number), (head.to_vec(), error.clone()));
                 }
                 io::Error::other(format!("old records cannot be fetched from the bucket: {error}"))
             };
