@@ -2,6 +2,7 @@
 --ack bucket, take-overs, and what its requests would cost at S3."""
 
 import argparse
+import base64
 import collections
 import contextlib
 import http.client
@@ -150,8 +151,9 @@ def take_overs(start: Start) -> None:
 
 def empty_machine(start: Start, gib: int) -> None:
     (owner := start()).append()
-    # The log has all bytes, and the table compresses them, so that sealing does not decide how long this takes.
-    batch = (json.dumps({"text": "x" * 16_000}) + "\n").encode() * 512
+    # The texts repeat too far apart for the journal to compress them. The table's dictionary does, so that sealing is quick.
+    texts = [base64.b64encode(random.Random(number).randbytes(12_000)).decode() for number in range(48)]
+    batch = "".join(json.dumps({"text": text}) + "\n" for text in texts).encode() * 11
     with ThreadPoolExecutor(6) as threads:
         list(threads.map(owner.append, [batch] * ((gib << 30) // len(batch))))
     owner.until_sealed()
