@@ -1,5 +1,4 @@
 //! Tests public types with serde.
-#![cfg(feature = "serde")]
 
 use std::collections::HashMap;
 
