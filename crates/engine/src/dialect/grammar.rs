@@ -1,15 +1,15 @@
 //! Reads the text of a query.
 
 use std::any::TypeId;
-use std::ops::ControlFlow;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, Value, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::dialect::shorthands::spelled_out;
+use crate::dialect::walk::rewrite_exprs;
 use crate::fault::wrong;
 
 /// `DuckDB`'s grammar, except that an arrow always leads into JSON and binds tighter than arithmetic. Otherwise
@@ -91,7 +91,7 @@ pub(super) fn results(sql: &str) -> Result<Vec<SelectItem>> {
 /// Reads an expression of our own, with `$1` for the first argument.
 pub(super) fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
     let mut expr = expression(sql)?;
-    let _never_breaks = visit_expressions_mut(&mut expr, |part| {
+    rewrite_exprs(&mut expr, |part| {
         if let Expr::Value(value) = part
             && let Value::Placeholder(mark) = &value.value
             && let Some((_, argument)) =
@@ -99,7 +99,7 @@ pub(super) fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
         {
             *part = (*argument).clone();
         }
-        ControlFlow::<()>::Continue(())
-    });
+        Ok(())
+    })?;
     Ok(expr)
 }

@@ -3,11 +3,11 @@
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Statement,
-    visit_expressions_mut,
 };
 
 use crate::dialect::grammar::filled;
-use crate::dialect::{finished, operators, visited};
+use crate::dialect::operators;
+use crate::dialect::walk::rewrite_exprs;
 use crate::fault::wrong;
 
 const RENAMED: [(&str, &str); 18] = [
@@ -65,7 +65,7 @@ pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn expand(statement: &mut Statement) -> Result<()> {
-    finished(visit_expressions_mut(statement, |expr| visited(expand_one(expr))))
+    rewrite_exprs(statement, expand_one)
 }
 
 fn expand_one(expr: &mut Expr) -> Result<()> {

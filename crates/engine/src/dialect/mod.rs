@@ -18,12 +18,11 @@ mod using;
 mod walk;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::error::Result;
 use datafusion::logical_expr::ScalarUDF;
-use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
+use datafusion::sql::sqlparser::ast::Statement;
 use serde_json::value::RawValue;
 
 pub(crate) use crate::dialect::grammar::parse;
@@ -50,27 +49,16 @@ pub(crate) fn translate(
     columns: Columns,
     parameters: &BTreeMap<String, Box<RawValue>>,
 ) -> Result<Translated> {
-    let names = Names::of(statement, columns.clone());
+    let names = Names::of(statement, columns.clone())?;
     // Results are named after the query as it was typed, so this step is the first.
     let mut selects = selects::Selects::new(&names);
-    finished(statement.visit(&mut selects))?;
+    walk::walk(statement, &mut selects)?;
     let aliases =
         if let Statement::Query(query) = statement { selects::aliases(&query.body) } else { Vec::new() };
     let translated = Translated { aliases, has_sorted_subquery: selects.has_sorted_subquery };
     // That step has added names.
-    let mut names = Names::of(statement, columns);
-    finished(statement.visit(&mut names))?;
+    let mut names = Names::of(statement, columns)?;
+    walk::walk(statement, &mut names)?;
     parameters::fill_in(statement, parameters)?;
     macros::expand(statement).map(|()| translated)
-}
-
-/// The visitors of a syntax tree break with a boxed error, which keeps their frames small.
-type Visited = ControlFlow<Box<datafusion::error::DataFusionError>>;
-
-fn visited(result: Result<()>) -> Visited {
-    result.map_or_else(|error| ControlFlow::Break(Box::new(error)), ControlFlow::Continue)
-}
-
-fn finished(visited: Visited) -> Result<()> {
-    visited.break_value().map_or(Ok(()), |error| Err(*error))
 }

@@ -4,16 +4,14 @@
 //! so only two tables can make a name unclear.
 
 use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, Statement, TableAlias, TableFactor, Value, Visit, VisitMut, Visitor,
-    VisitorMut,
+    SelectItemQualifiedWildcardKind, Statement, TableAlias, TableFactor, Value,
 };
 
-use crate::dialect::{Visited, finished};
+use crate::dialect::walk::{Visitor, walk};
 use crate::fault::wrong;
 
 /// A table that a query names.
@@ -43,21 +41,17 @@ pub(super) struct Names {
 pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
     struct Relations(Vec<String>, Vec<Relation>);
 
-    impl VisitorMut for Relations {
-        type Break = Box<datafusion::error::DataFusionError>;
-
-        fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> Visited {
+    impl Visitor for Relations {
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
             let TableFactor::Table { name: whole, alias, args: None, .. } = factor else {
-                return ControlFlow::Continue(());
+                return Ok(());
             };
             let parts: Vec<Ident> = whole.0.iter().filter_map(ObjectNamePart::as_ident).cloned().collect();
             let (namespace, mut name) = match &parts[..] {
                 [name] => (None, name.clone()),
                 [namespace, name] => (Some(namespace.value.clone()), name.clone()),
                 _ => {
-                    return ControlFlow::Break(Box::new(wrong(format!(
-                        "a table is NAME or NAMESPACE.NAME, and not {whole}"
-                    ))));
+                    return Err(wrong(format!("a table is NAME or NAMESPACE.NAME, and not {whole}")));
                 }
             };
             let defined = self
@@ -78,12 +72,13 @@ pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
                 is_defined: defined.is_some(),
             });
             *whole = ObjectName::from(vec![Ident { quote_style: Some('"'), ..name }]);
-            ControlFlow::Continue(())
+            Ok(())
         }
     }
 
-    let mut found = Relations(Names::of(statement, Vec::new()).defined, Vec::new());
-    finished(VisitMut::visit(statement, &mut found)).map(|()| found.1)
+    let mut found = Relations(Names::of(statement, Vec::new())?.defined, Vec::new());
+    walk(statement, &mut found)?;
+    Ok(found.1)
 }
 
 pub(super) fn is_same(name: &Ident, other: &Ident) -> bool {
@@ -137,13 +132,13 @@ fn respell(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
 }
 
 impl Names {
-    pub(super) fn of(statement: &Statement, of_tables: Columns) -> Names {
+    pub(super) fn of(statement: &mut Statement, of_tables: Columns) -> Result<Names> {
         let mut names = Names { of_tables, ..Names::default() };
         for column in names.of_tables.iter().flat_map(|(_, columns)| columns) {
             add(&mut names.columns, column);
         }
-        let _never_breaks = Visit::visit(statement, &mut names);
-        names
+        walk(statement, &mut Collector(&mut names))?;
+        Ok(names)
     }
 
     /// Returns how many columns and aliases have a name.
@@ -195,38 +190,38 @@ fn ident_in(part: &mut ObjectNamePart) -> Option<&mut Ident> {
     if let ObjectNamePart::Identifier(name) = part { Some(name) } else { None }
 }
 
-/// Collects the names.
-impl Visitor for Names {
-    type Break = ();
+/// Collects the names that a statement defines.
+struct Collector<'n>(&'n mut Names);
 
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+impl Visitor for Collector<'_> {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         for defined in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.defined.push(defined.alias.name.value.clone());
-            defined.alias.columns.iter().for_each(|column| add_alias(&mut self.columns, &column.name));
+            self.0.defined.push(defined.alias.name.value.clone());
+            defined.alias.columns.iter().for_each(|column| add_alias(&mut self.0.columns, &column.name));
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        name_of(factor).inspect(|name| add(&mut self.tables, &name.value));
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        name_of(factor).inspect(|name| add(&mut self.0.tables, &name.value));
         alias_in(factor)
             .iter()
             .flat_map(|alias| &alias.columns)
-            .for_each(|column| add_alias(&mut self.columns, &column.name));
-        ControlFlow::Continue(())
+            .for_each(|column| add_alias(&mut self.0.columns, &column.name));
+        Ok(())
     }
 
-    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &select.projection {
             match item {
-                SelectItem::ExprWithAlias { alias, .. } => add_alias(&mut self.columns, alias),
+                SelectItem::ExprWithAlias { alias, .. } => add_alias(&mut self.0.columns, alias),
                 SelectItem::UnnamedExpr(expr) if let Some(name) = last_field(expr) => {
-                    add_alias(&mut self.columns, name);
+                    add_alias(&mut self.0.columns, name);
                 }
                 _ => {}
             }
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 }
 
@@ -244,10 +239,8 @@ pub(super) fn last_field(expr: &Expr) -> Option<&Ident> {
 }
 
 /// Respells the names.
-impl VisitorMut for Names {
-    type Break = Box<datafusion::error::DataFusionError>;
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> Visited {
+impl Visitor for Names {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
             Expr::Identifier(name) => self.respell_path([name].into_iter()),
             Expr::CompoundIdentifier(path) => self.respell_path(path.iter_mut()),
@@ -269,10 +262,10 @@ impl VisitorMut for Names {
             }
             _ => {}
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> Visited {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         for column in query
             .with
             .iter_mut()
@@ -281,10 +274,10 @@ impl VisitorMut for Names {
         {
             respell(&self.columns, &mut column.name);
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> Visited {
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         if let TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }
         | TableFactor::UNNEST { alias, .. } = factor
@@ -293,10 +286,10 @@ impl VisitorMut for Names {
                 respell(&self.columns, &mut column.name);
             }
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_select(&mut self, select: &mut Select) -> Visited {
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item {
                 respell(&self.columns, alias);
@@ -316,6 +309,6 @@ impl VisitorMut for Names {
                 }
             }
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 }

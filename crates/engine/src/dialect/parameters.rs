@@ -3,26 +3,27 @@
 use std::collections::{BTreeMap, HashSet};
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, Value, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, Value};
 use query_wire::{Cause, Fault};
 use serde_json::value::RawValue;
 
 use crate::dialect::grammar::expression;
-use crate::dialect::{finished, visited};
+use crate::dialect::walk::rewrite_exprs;
 use crate::fault::{unknown, wrong};
 
 pub(super) fn fill_in(statement: &mut Statement, parameters: &BTreeMap<String, Box<RawValue>>) -> Result<()> {
     let mut used = HashSet::new();
-    finished(visit_expressions_mut(statement, |expr| {
-        let Expr::Value(value) = expr else { return visited(Ok(())) };
-        let Value::Placeholder(mark) = value.value.clone() else { return visited(Ok(())) };
+    rewrite_exprs(statement, |expr| {
+        let Expr::Value(value) = expr else { return Ok(()) };
+        let Value::Placeholder(mark) = value.value.clone() else { return Ok(()) };
         let Some((name, json)) = parameters.get_key_value(mark.trim_start_matches(['$', ':', '?'])) else {
             let fault = Fault::new(Cause::Query, format!("the parameter {mark} has no value"));
-            return visited(Err(unknown(fault, &mark, std::iter::empty())));
+            return Err(unknown(fault, &mark, std::iter::empty()));
         };
         used.insert(name);
-        visited(literal(json).map(|literal| *expr = literal))
-    }))?;
+        *expr = literal(json)?;
+        Ok(())
+    })?;
     let unused = parameters.keys().find(|name| !used.contains(name));
     unused.map_or(Ok(()), |name| Err(wrong(format!("the query has no parameter ${name}"))))
 }

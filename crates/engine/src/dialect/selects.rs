@@ -1,18 +1,17 @@
 //! What `DuckDB` allows in a `SELECT` and `DataFusion` does not, and the names that it gives to results.
 
 use std::collections::HashSet;
-use std::ops::ControlFlow;
 
-use datafusion::error::{DataFusionError, Result};
+use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, LimitClause, OrderBy, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    SetOperator, SetQuantifier, TableFactor, Value, VisitorMut,
+    SetOperator, SetQuantifier, TableFactor, Value,
 };
 
 use crate::dialect::grammar::expression;
 use crate::dialect::names::{Names, alias_of, free_name, is_same, last_field};
-use crate::dialect::walk::replace;
-use crate::dialect::{Visited, unnest, using, visited};
+use crate::dialect::walk::{Visitor, replace};
+use crate::dialect::{unnest, using};
 use crate::fault::wrong;
 
 pub(super) struct Selects<'n> {
@@ -22,27 +21,25 @@ pub(super) struct Selects<'n> {
     pub(super) has_sorted_subquery: bool,
 }
 
-impl VisitorMut for Selects<'_> {
-    type Break = Box<DataFusionError>;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> Visited {
+impl Visitor for Selects<'_> {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         query
             .with
             .iter_mut()
             .flat_map(|with| &mut with.cte_tables)
             .for_each(|defined| self.keep_order(&mut defined.query));
-        visited(self.translate(&mut query.body, &mut query.order_by))
+        self.translate(&mut query.body, &mut query.order_by)
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> Visited {
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
-                return visited(Err(wrong("a table cannot be sampled: write WHERE random() < 0.1")));
+                return Err(wrong("a table cannot be sampled: write WHERE random() < 0.1"));
             }
             TableFactor::Derived { subquery, .. } => self.keep_order(subquery),
             _ => {}
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 }
 
