@@ -1,8 +1,24 @@
-//! Checks that locks, threads, clocks and the file system are used only in the files of a list. An entry that
-//! is no longer needed is an error, so that the list only shrinks.
+//! Checks that simulated and pure crates use locks, threads, clocks and the file system only in listed files.
+//! An unused entry is an error.
 
 use super::Finding;
 use super::rust_source::{RustSources, words};
+
+/// Crates that run on a simulated disk and clock in tests. An unlisted effect would escape the simulation.
+const SIMULATED: &[&str] = &[
+    "chunk-store",
+    "data-manager",
+    "fleet",
+    "host",
+    "object-cache",
+    "rtrans",
+    "sealer",
+    "service",
+    "streams",
+];
+
+/// Crates that have no effects at all.
+const PURE: &[&str] = &["intake", "kafka-wire", "otlp", "quantity", "query-wire"];
 
 /// The things that a file needs permission for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +56,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
     let is_allowed =
         |path: &str, kind| allowed.iter().any(|entry| entry.covers(path) && entry.kinds.contains(&kind));
     let mut needed: Vec<(&str, Kind)> = Vec::new();
-    for file in sources.files.iter().filter(|file| file.is_in_src()) {
+    for file in sources.files.iter().filter(|file| file.is_in_src() && is_checked(&file.path)) {
         for (index, line) in file.lines.iter().enumerate().filter(|(_, line)| !line.is_test) {
             for kind in kinds_of(&line.code) {
                 let is_first = !needed.contains(&(file.path.as_str(), kind));
@@ -49,7 +65,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
                 }
                 if is_first && !is_allowed(&file.path, kind) {
                     let message = format!(
-                        "{kind:?}: this file is not on the list in xtask/src/tidy/allowed.rs: `{}`",
+                        "{kind:?}: this file is not on a list in xtask/src/tidy/allowed*.rs: `{}`",
                         line.code.trim()
                     );
                     findings.push(Finding::at(&file.path, index, message));
@@ -70,6 +86,11 @@ pub(super) fn check(sources: &RustSources, allowed: &[Allowed]) -> Vec<Finding> 
         }
     }
     findings
+}
+
+fn is_checked(path: &str) -> bool {
+    let name = path.strip_prefix("crates/").and_then(|rest| rest.split('/').next());
+    name.is_some_and(|name| SIMULATED.contains(&name) || PURE.contains(&name))
 }
 
 /// Returns the permissions that a line of code needs.
@@ -124,12 +145,12 @@ mod tests {
     use crate::files::Tree;
 
     fn findings(text: &str, allowed: &[Allowed]) -> Vec<String> {
-        let sources = RustSources::of(&Tree::of(&[("crates/a/src/a.rs", text)]));
+        let sources = RustSources::of(&Tree::of(&[("crates/host/src/a.rs", text)]));
         check(&sources, allowed).iter().map(ToString::to_string).collect()
     }
 
     const LOCKS: &[Allowed] =
-        &[Allowed { file: "crates/a/src/a.rs", kinds: &[Kind::Locks], reason: "the one lock" }];
+        &[Allowed { file: "crates/host/src/a.rs", kinds: &[Kind::Locks], reason: "the one lock" }];
 
     #[test]
     fn each_kind_is_seen() {
@@ -168,7 +189,7 @@ mod tests {
     fn a_file_off_the_list_fails_at_the_first_line_that_needs_it() {
         let found = findings("fn a() {}\nuse std::sync::Mutex;\nlet a: Mutex<u8>;\n", &[]);
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].starts_with("crates/a/src/a.rs:2: Locks: this file"), "{found:?}");
+        assert!(found[0].starts_with("crates/host/src/a.rs:2: Locks: this file"), "{found:?}");
         assert_eq!(findings("use std::sync::Mutex;\n", LOCKS), Vec::<String>::new());
     }
 
@@ -177,19 +198,27 @@ mod tests {
         let found = findings("fn a() {}\n", LOCKS);
         assert_eq!(
             found,
-            ["crates/a/src/a.rs: its permission for Locks is no longer needed: take it off the list"]
+            ["crates/host/src/a.rs: its permission for Locks is no longer needed: take it off the list"]
         );
     }
 
     #[test]
     fn an_entry_for_a_folder_covers_what_lies_below_it_and_nothing_else() {
-        let below = [Allowed { file: "crates/a/", kinds: &[Kind::Locks], reason: "a tool" }];
+        let below = [Allowed { file: "crates/host/", kinds: &[Kind::Locks], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &below), Vec::<String>::new());
         assert_eq!(findings("use std::fs::File;\n", &below).len(), 2, "one kind too few, one too many");
         let beside = [Allowed { file: "crates/", kinds: &[Kind::Files], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &beside).len(), 2);
-        let no_folder = [Allowed { file: "crates/a", kinds: &[Kind::Locks], reason: "a tool" }];
+        let no_folder = [Allowed { file: "crates/host", kinds: &[Kind::Locks], reason: "a tool" }];
         assert_eq!(findings("use std::sync::Mutex;\n", &no_folder).len(), 2);
+    }
+
+    #[test]
+    fn only_simulated_and_pure_crates_need_permissions() {
+        for (name, count) in [("rtrans", 1), ("otlp", 1), ("loghold", 0)] {
+            let tree = Tree::of(&[(&format!("crates/{name}/src/a.rs"), "use std::sync::Mutex;\n")]);
+            assert_eq!(check(&RustSources::of(&tree), &[]).len(), count, "{name}");
+        }
     }
 
     #[test]

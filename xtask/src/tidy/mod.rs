@@ -9,7 +9,7 @@ use crate::tools;
 
 mod allow_list;
 mod allowed;
-mod allowed_in_daemon;
+mod allowed_in_storage;
 mod banned_words;
 mod circles;
 mod crate_edges;
@@ -92,7 +92,7 @@ fn check_tree(tree: &Tree) -> Vec<Finding> {
     findings.extend(file_length::check(&sources));
     findings.extend(circles::check(&sources));
     findings.extend(lint_attributes::check(&sources));
-    let permissions = [allowed::ALLOWED, allowed_in_daemon::ALLOWED_IN_DAEMON].concat();
+    let permissions = [allowed::ALLOWED, allowed_in_storage::ALLOWED_IN_STORAGE].concat();
     findings.extend(allow_list::check(&sources, &permissions));
     findings.extend(sleeps::check(&sources, allowed::SLEEPING_TESTS));
     findings.extend(test_names::check(&sources));
