@@ -317,7 +317,13 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
 ];
 
-pub(super) const SLEEPING_TESTS: &[SleepingTest] = &[SleepingTest {
-    file: "crates/data-manager/tests/it/hold/fixture/scripted.rs",
-    reason: "a source for tests on a paused clock: its sleeps pass in virtual time and make every run the same",
-}];
+pub(super) const SLEEPING_TESTS: &[SleepingTest] = &[
+    SleepingTest {
+        file: "crates/data-manager/tests/it/hold/fixture/scripted.rs",
+        reason: "a source for tests on a paused clock: its sleeps pass in virtual time and make every run the same",
+    },
+    SleepingTest {
+        file: "crates/loghold/tests/server/harness/mod.rs",
+        reason: "the pause between two polls of a server, which sends no event for its background work",
+    },
+];

@@ -1,0 +1,131 @@
+//! Backups, restores and copies of a data directory.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde_json::{Value, json};
+
+use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, wait_until};
+
+#[test]
+fn backups_of_a_busy_server_have_every_record_acknowledged_before_them() {
+    let mut server = TestServer::start(&format!("{SHORT_GRACE} --keep unseen"));
+    let last = AtomicU64::new(server.append_numbers("a", [1]));
+    let acknowledged = std::thread::scope(|scope| {
+        let backups = scope.spawn(|| {
+            [0, 1, 2].map(|number| {
+                wait_until("more records arrive", || last.load(Ordering::SeqCst) > 100 * number);
+                let before = last.load(Ordering::SeqCst);
+                server.run(&format!("backup data copy{number}"));
+                before
+            })
+        });
+        while !backups.is_finished() {
+            let id = server.append_numbers("a", [last.load(Ordering::SeqCst) + 1]);
+            last.store(id, Ordering::SeqCst);
+        }
+        backups.join().unwrap()
+    });
+    assert_contains(server.fail(2, "backup data copy0"), "is not empty");
+    for (number, before) in acknowledged.into_iter().enumerate() {
+        server.restore(&format!("copy{number}"));
+        server.restart(SEAL_AT_ONCE);
+        let count = server.append_numbers("a", [server.show("a")["next"].as_u64().unwrap()]);
+        server.wait_sealed();
+        assert!(count > before);
+        assert_eq!(server.column("a", "n"), (1..=count).collect::<Value>());
+        server.assert_healthy();
+    }
+}
+
+#[test]
+fn an_old_backup_undoes_no_pin_erasure_or_removal() {
+    let mut server = TestServer::start(&format!("--store store {SHORT_GRACE}"));
+    server.seal("kept", json!({"n": 1, "who": SECRET}).to_string());
+    server.seal_each("again", [1]);
+    server.seal_each("gone", [1]);
+    server.run("stream pin kept n long");
+    let first = server.iceberg_metadata("again");
+    server.run("backup data copy --without-tables");
+
+    server.run("stream pin kept n text");
+    server.seal("kept", r#"{"n":"two"}"#);
+    server.erase("kept", 1);
+    server.run("stream rm again --yes");
+    server.run("stream rm gone --yes");
+    server.seal_each("again", [7]);
+    let second = server.iceberg_metadata("again");
+    assert_ne!(first["table-uuid"], second["table-uuid"]);
+    assert_ne!(first["location"], second["location"]);
+
+    server.restore("copy");
+    assert_contains(server.fail_to_start(8, "data"), "--take-over");
+    server.restart(&format!("{SHORT_GRACE} --take-over"));
+    assert_eq!(server.append_numbers("kept", [3]), 3);
+    assert_eq!(server.append_numbers("again", [8]), 2);
+    assert_eq!(server.by_record("kept"), json!({"2": "two", "3": "3"}));
+    assert_eq!(server.by_record("again"), json!({"1": 7, "2": 8}));
+    assert_eq!(server.stream_names(), json!(["again", "kept"]));
+    server.assert_healthy();
+    assert_eq!(server.list("data/set-aside").len(), 2);
+    assert_eq!(server.files_with_secret("data/streams"), [""; 0]);
+}
+
+#[test]
+fn a_backup_continues_after_corrupt_streams_and_can_move_to_another_store() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    for stream in ["a", "b", "c"] {
+        server.seal_each(stream, [1, 2]);
+    }
+    server.kill();
+    server.remove(&format!("{}/records.parquet", server.chunks("a")[0]));
+    server.write("data/streams/b/log/metadata", "");
+    let error = server.fail(5, "backup data copy");
+    assert_contains(&error, "damaged: a (");
+    assert_contains(&error, "; b (its log was left out");
+    server.rename("copy/store", "store");
+    server.restore("copy");
+    server.restart(&format!("--store {}", server.url("store")));
+    server.run("stream accept-loss a --yes");
+    for stream in ["a", "b", "c"] {
+        assert_eq!(server.by_record(stream), json!({"1": 1, "2": 2}));
+    }
+    assert_eq!(server.append_numbers("b", [3]), 3);
+}
+
+#[test]
+fn only_one_of_two_copies_of_a_directory_is_served() {
+    let mut server = TestServer::start("--store store");
+    server.kill();
+    server.copy("data", "copy");
+    server.restart("");
+    wait_until("the second start is claimed", || {
+        let claims = server.list("store/_claims/default");
+        claims.iter().filter(|claim| claim.rsplit('.').next() == Some("json")).count() == 2
+    });
+    let owner = server.path("data").canonicalize().unwrap();
+    assert_contains(server.fail_to_start(8, "copy"), owner.to_str().unwrap());
+}
+
+#[test]
+fn a_restored_directory_reports_what_it_lacks_and_keeps_both_histories() {
+    let options = "--store store --seal-after 100ms";
+    let mut server = TestServer::start(options);
+    server.seal_each("orders", [1]);
+    server.while_paused(|| server.copy("data", "copy"));
+    server.seal_each("orders", [2]);
+    server.seal_each("later", [7]);
+    server.restore("copy");
+    server.restart(options);
+    server.append_numbers("orders", [3]);
+    for stream in ["orders", "later"] {
+        wait_until("a condition names the stream and the option", || {
+            server.conditions().as_array().unwrap().iter().any(|condition| {
+                condition["what"].to_string().contains(stream)
+                    && condition.to_string().contains("--take-over")
+            })
+        });
+    }
+    server.restart(&format!("{options} --take-over"));
+    assert_eq!(server.column("orders", "n"), json!([1, 2, 3]));
+    assert_eq!(server.column("later", "n"), json!([7]));
+}

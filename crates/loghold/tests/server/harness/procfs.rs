@@ -1,0 +1,29 @@
+//! What `/proc` says about the server and its query engines.
+
+use std::fs;
+
+use rustix::process::Pid;
+
+use super::TestServer;
+
+/// Returns the server's live child processes.
+pub(crate) fn engines(server: &TestServer) -> Vec<Pid> {
+    let parent = server.process().pid().to_string();
+    let entries = fs::read_dir("/proc").unwrap().flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    pids.filter(|pid| status(*pid, "PPid:").as_ref() == Some(&parent) && is_alive(*pid)).collect()
+}
+
+pub(crate) fn is_alive(pid: Pid) -> bool {
+    status(pid, "State:").is_some_and(|state| state != "Z")
+}
+
+pub(crate) fn peak_memory_bytes(pid: Pid) -> usize {
+    status(pid, "VmHWM:").unwrap().parse::<usize>().unwrap() << 10
+}
+
+fn status(pid: Pid, field: &str) -> Option<String> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix(field))?;
+    value.split_whitespace().next().map(str::to_owned)
+}

@@ -1,0 +1,37 @@
+//! Pins (type overrides), and what `stream show` says about schema evolution. `sql/schema.slt` has the inference rules.
+
+use serde_json::json;
+
+use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, wait_until};
+
+#[test]
+fn show_explains_each_schema_change_and_suggests_a_pin_that_works() {
+    let server = TestServer::start("");
+    server.append(
+        "s",
+        r#"{"total":10,"items":[{"qty":1}],"e":1,"E":2}{"total":19.99,"items":[{"qty":"many"}]}"#,
+    );
+    wait_until("the type mismatch is counted", || server.show("s")["misfits"] == 1);
+    let shown = server.run("stream show s").stdout;
+    assert_contains(&shown, "widened: total became double at record 2");
+    assert_contains(&shown, "the key E is the column E_2");
+    assert_contains(&shown, "left 1 value in _rest, first in record 2");
+    let hint =
+        shown.lines().filter(|line| line.contains("qty")).find_map(|line| line.split_once(": loghold "));
+    let pinned = server.run(hint.expect(&shown).1).stdout;
+    assert_contains(&pinned, "text (pinned)");
+    assert!(!pinned.contains("misfits:"), "{pinned}");
+    assert_contains(server.fail(2, "stream pin s total colour"), "colour");
+}
+
+#[test]
+fn a_pin_that_hits_a_corrupt_file_is_rolled_back_and_sealing_continues() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("a", 1..=3);
+    server.corrupt_chunk(&server.chunks("a")[1]);
+    assert_contains(server.fail(1, "stream pin a n text"), "taken back");
+    server.seal_each("a", [4]);
+    server.run("stream accept-loss a --yes");
+    server.run("stream pin a n text");
+    assert_eq!(server.column("a", "n"), json!(["1", "2", "3", "4"]));
+}
