@@ -1,6 +1,7 @@
 """The fixtures of all external tests: the program, servers that are stopped at the end, and directories that
 stay if a test fails."""
 
+import contextlib
 import os
 import pathlib
 import random
@@ -15,9 +16,11 @@ import pytest
 from moto.s3.models import s3_backends
 
 import real_chunks
-from hold import Hold
+from hold import SEED, Hold
 from origin import Origin
+from own_network import raise_loopback
 from servers import Garage, Moto, OtherMoto, S3sFs
+from spoiled_bucket import Minio, Spoiler
 
 # Python's servers let five connections wait, and reset further ones. A check of a store opens sixteen at once.
 socketserver.TCPServer.request_queue_size = 1024
@@ -32,6 +35,8 @@ def pytest_collection_modifyitems(items):
 
 
 def pytest_configure(config):
+    raise_loopback()
+    config.addinivalue_line("markers", "alone: it bounds wall time, so nothing runs beside it")
     config.option.tbstyle = "short"
     # kafka-python would repeat these hundreds of times.
     config.addinivalue_line("filterwarnings", "ignore:(read|open)_text is deprecated:DeprecationWarning")
@@ -106,6 +111,15 @@ def moto():
 
 
 @pytest.fixture
+def minio(place: pathlib.Path) -> Iterator[Spoiler]:
+    """Gives MinIO behind a proxy that records requests. Use it to count or time them: moto serves one request at a time,
+    so clients time out and retry under load."""
+    with contextlib.closing(Minio(place / "minio")) as server, Spoiler(server) as proxy:
+        yield proxy
+        proxy.shutdown()
+
+
+@pytest.fixture
 def other_moto(place):
     server = OtherMoto(place / "other-moto")
     yield server
@@ -150,10 +164,9 @@ def strace():
 @pytest.fixture
 def dice(request):
     """Gives random numbers. Their seed is printed if a test fails, and can be set in LOGHOLD_SEED."""
-    seed = int(os.environ.get("LOGHOLD_SEED") or random.SystemRandom().randrange(2**32))
-    print(f"LOGHOLD_SEED={seed}")
-    request.node.user_properties.append(("seed", seed))
-    return random.Random(seed)
+    print(f"LOGHOLD_SEED={SEED}")
+    request.node.user_properties.append(("seed", SEED))
+    return random.Random(SEED)
 
 
 @pytest.fixture(scope="session")

@@ -81,3 +81,11 @@ def three_members(binary: pathlib.Path, place: pathlib.Path) -> Iterator[list[Me
             member.kill()
             member.way.shutdown()
             member.way.server_close()
+
+
+def by_sql(member: Member, sql: str, status: int = 200) -> typing.Any:
+    return member.ask("/v1/query", status, "POST", sql.encode(), Accept="application/json")
+
+
+def values(member: Member) -> typing.Any:
+    return by_sql(member, "SELECT list(n ORDER BY _record) AS n FROM a")[0]["n"]

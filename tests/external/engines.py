@@ -40,6 +40,8 @@ for line in sys.stdin:
             sys.exit(repr(error.object[:500]))
 """
 
+CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"
+
 
 class DuckDb:
     """DuckDB in a process of its own, because two versions of it cannot share one. Each call gets a new

@@ -1,6 +1,7 @@
 """File systems on loop devices, for one test each. They can be cut off as by a power failure, and filled to
 the last block."""
 
+import contextlib
 import errno
 import fcntl
 import os
@@ -10,7 +11,7 @@ import subprocess
 
 import pytest
 
-from hold import until
+from hold import IS_ROOT, until
 
 # Linux: FS_IOC_SHUTDOWN, _IOR('X', 125, __u32).
 SHUTDOWN = 0x8004587D
@@ -122,7 +123,7 @@ def missing_tool(kind):
 
 def loop_file_system(place, kind, bytes):
     """Skips the test, with a reason, if the machine does not allow loop mounts."""
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("loop mounts need root")
     if missing := missing_tool(kind):
         pytest.skip(missing)
@@ -130,3 +131,18 @@ def loop_file_system(place, kind, bytes):
         return LoopFileSystem(place, kind, bytes)
     except OSError as error:
         pytest.skip(str(error))
+
+
+@contextlib.contextmanager
+def mounted(*words):
+    """Mounts something for the length of a `with` block. The last word is the mount point."""
+    if os.geteuid() != 0:
+        pytest.skip("mounts need root")
+    done = run("mount", *words)
+    if done.returncode != 0:
+        pytest.skip(f"a mount failed: {done.stderr}")
+    try:
+        yield
+    finally:
+        done = run("umount", words[-1])
+        assert done.returncode == 0, f"umount failed: {done.stderr}"

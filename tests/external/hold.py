@@ -17,6 +17,10 @@ WAIT_SECONDS_MAX = 30
 TABLES = ("blocks", "transactions", "logs")
 # Files of at least 1 MiB are written past the page cache.
 LONG_BYTES = 1 << 20
+# The seed is fixed in the suite, and `cargo xtask prove` varies it.
+SEED = int(os.environ.get("LOGHOLD_SEED") or os.environ.get("LOGHOLD_PROVE_SEED") or 1)
+# Root of `unshare -r` has a single user id, so it can neither become another user nor mount a device.
+IS_ROOT = os.geteuid() == 0 and pathlib.Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]
 
 
 def number_of(variable, default):

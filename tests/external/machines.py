@@ -11,6 +11,8 @@ import subprocess
 
 import pytest
 
+from hold import IS_ROOT
+
 
 class Machines:
     def __init__(self):
@@ -67,7 +69,7 @@ def _ip(*words):
 
 def some_machines():
     """Skips the test, with a reason, if this computer does not allow network namespaces."""
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("network namespaces need root")
     if shutil.which("ip") is None:
         pytest.skip("ip is not installed")

@@ -9,8 +9,8 @@ import subprocess
 import sys
 import typing
 
+from engines import CHDB
 from stream_daemon import Daemon
-from test_catalog import CHDB
 
 ROOT = pathlib.Path(__file__).parents[2]
 FENCES = re.compile(r"^```(sh|nginx|python|sql|rust,no_run)\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.DOTALL | re.MULTILINE)

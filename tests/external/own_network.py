@@ -16,8 +16,10 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
+import own_network
+
 CLONE_NEWNET = 0x4000_0000
-SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 
 # Importing these takes longer than most queries. So one process does it, and each reader is a fresh copy of that one.
 PRELOADED = ["pytest", "pyiceberg.catalog.rest", "pyiceberg.io.pyarrow", "pyarrow.dataset", "pyarrow.parquet"]
@@ -40,16 +42,25 @@ def _no_new_arrow_threads() -> Iterator[None]:
         pyarrow.set_io_thread_count(counts[1])
 
 
+def raise_loopback() -> None:
+    """Brings the loopback interface up if it is down, as it is in a new network namespace."""
+    ifreq = struct.Struct("16sh22x")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        _, flags = ifreq.unpack(fcntl.ioctl(any_socket, SIOCGIFFLAGS, ifreq.pack(b"lo", 0)))
+        if not flags & IFF_UP:
+            fcntl.ioctl(any_socket, SIOCSIFFLAGS, ifreq.pack(b"lo", flags | IFF_UP))
+
+
 @contextlib.contextmanager
 def loopback_alone() -> Iterator[None]:
     """Gives such a network to this thread, and to all processes and threads that it starts."""
     libc = ctypes.CDLL(None, use_errno=True)
     with _no_new_arrow_threads(), open("/proc/thread-self/ns/net", "rb") as before:
         if libc.unshare(CLONE_NEWNET) != 0:
-            pytest.skip(f"no network of our own here: {os.strerror(ctypes.get_errno())}")
+            reason = os.strerror(ctypes.get_errno())
+            pytest.fail(f"cannot create a network namespace: {reason}. Use `cargo xtask test`, or run pytest under `unshare -rnm`.", pytrace=False)
         try:
-            with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-                fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sh", b"lo", IFF_UP))
+            raise_loopback()
             yield
         finally:
             assert libc.setns(before.fileno(), CLONE_NEWNET) == 0
@@ -76,3 +87,9 @@ def _join(network: str) -> None:
     if not os.path.samefile(network, "/proc/thread-self/ns/net"):
         with open(network, "rb") as file:
             assert ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture(autouse=True)
+def network() -> Iterator[None]:
+    with own_network.loopback_alone():
+        yield

@@ -17,11 +17,11 @@ import pathlib
 import struct
 import subprocess
 import sys
-import threading
 
 import pytest
 
 from file_systems import MAKE, missing_tool, run, unmount
+from hold import IS_ROOT
 
 SECTOR = 512
 # Sectors that reach the disk only together with the one before. ext4 writes its superblock of 1024 bytes in
@@ -312,7 +312,7 @@ class CrashImage:
 
 def recorded_disk(place, kind, bytes):
     """Skips the test, with a reason, if the machine does not allow it."""
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("loop mounts and FUSE need root")
     if missing := missing_tool(kind):
         pytest.skip(missing)

@@ -9,8 +9,7 @@ import pytest
 
 from hold import Hold
 from log_program import LogProgram
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
 
 
 class ServedLog(LogProgram):

@@ -126,7 +126,8 @@ class S3Server:
 
     def upload(self, bucket, files):
         client = self.client()
-        client.create_bucket(Bucket=bucket)
+        with contextlib.suppress(client.exceptions.BucketAlreadyOwnedByYou):
+            client.create_bucket(Bucket=bucket)
         for path in sorted(path for path in files.rglob("*") if path.is_file()):
             client.put_object(Bucket=bucket, Key=str(path.relative_to(files)), Body=path.read_bytes())
 
@@ -148,13 +149,11 @@ class Moto(S3Server):
     def __init__(self, address="127.0.0.1", port=0):
         self._server = ThreadedMotoServer(ip_address=address, port=port, verbose=False)
         self._server.start()
-        self.requests = []
         served = self._server._server
         answer = served.app
 
         def answer_alone(environ, start_response):
             with Moto._turn:
-                self.requests.append((environ["REQUEST_METHOD"], environ["PATH_INFO"]))
                 return answer(environ, start_response)
 
         served.app = answer_alone

@@ -20,7 +20,7 @@ import pytest
 
 from hold import Hold
 from own_network import loopback_alone
-from test_serve import Serving
+from serving import Serving
 
 VARIABLES = {"AWS_ALLOW_HTTP": "true", "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_REGION": "us-east-1"}
 

@@ -20,6 +20,8 @@ STORE = ("--store", "s3://shared/tables")
 # that ends before the answer is.
 Fault = tuple[int, str] | str | None
 
+AWAY = (503, "SlowDown")
+
 
 class Minio(S3Server):
     def __init__(self, home: pathlib.Path) -> None:
@@ -51,13 +53,17 @@ class Minio(S3Server):
         self._process.close()
 
 
-class Spoiler(http.server.ThreadingHTTPServer):
+class Spoiler(http.server.ThreadingHTTPServer, S3Server):
     """`fault` gets the method and the path of each request."""
 
     def __init__(self, minio: Minio) -> None:
         super().__init__(("127.0.0.1", 0), Spoiling)
         self.minio, self.spoiled = minio, 0
         self.fault: Callable[[str, str], Fault] = lambda *_: None
+        self.endpoint = f"http://127.0.0.1:{self.server_port}"
+        self.requests: list[tuple[str, str]] = []
+        # While a test holds this lock, new requests get no response.
+        self.silence = threading.Lock()
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def handle_error(self, request: object, client_address: object) -> None:
@@ -69,6 +75,8 @@ class Spoiling(http.server.BaseHTTPRequestHandler):
     protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
 
     def answer(self) -> None:
+        with self.server.silence:
+            self.server.requests.append((self.command, self.path.partition("?")[0]))
         body, fault = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.server.fault(self.command, self.path)
         self.server.spoiled += fault is not None
         self.close_connection = fault in ("cut", "lost")
@@ -101,7 +109,7 @@ class Spoiling(http.server.BaseHTTPRequestHandler):
 def spoiled_bucket(daemon: Daemon) -> Iterator[Spoiler]:
     """Gives the daemon a bucket. It is killed before the bucket goes."""
     with contextlib.closing(Minio(daemon.place / "minio")) as minio, Spoiler(minio) as spoiler:
-        daemon.environment |= minio.variables() | {"AWS_ENDPOINT": f"http://127.0.0.1:{spoiler.server_port}"}
+        daemon.environment |= spoiler.variables()
         try:
             yield spoiler
         finally:

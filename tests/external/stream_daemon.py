@@ -13,7 +13,7 @@ import pytest
 from engines import HTTPFS
 from hold import RUN_SECONDS_MAX, Run, environment
 from own_network import loopback_alone
-from test_operators import Operator
+from serving import Operator
 
 # The network is the test's own, so the usual ports are free.
 ADDRESS = "127.0.0.1:9700"

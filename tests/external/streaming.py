@@ -13,9 +13,8 @@ from collections.abc import Iterator
 import pytest
 
 from hold import Hold, until
-from servers import Moto
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
+from spoiled_bucket import Minio
 
 PLAN = """dataset = "{dataset}"
 store = "{store}"
@@ -35,14 +34,14 @@ TOLD_WITHIN = 25
 class Gate(http.server.ThreadingHTTPServer):
     """Passes requests on to an S3 server. By its mode it answers 503 or 403, 503 to writes alone, or never."""
 
-    def __init__(self) -> None:
+    def __init__(self, home: pathlib.Path) -> None:
         super().__init__(("127.0.0.1", 0), Passing)
-        self.moto, self.mode, self.ended = Moto(), "open", threading.Event()
+        self.minio, self.mode, self.ended = Minio(home), "open", threading.Event()
         self.paths: list[str] = []
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def variables(self) -> dict[str, str]:
-        return {**self.moto.variables(), "AWS_ENDPOINT": f"http://127.0.0.1:{self.server_port}"}
+        return {**self.minio.variables(), "AWS_ENDPOINT": f"http://127.0.0.1:{self.server_port}"}
 
     def asked(self, word: str) -> int:
         return sum(word in path for path in self.paths)
@@ -53,7 +52,7 @@ class Gate(http.server.ThreadingHTTPServer):
     def close(self) -> None:
         self.ended.set()
         self.shutdown()
-        self.moto.close()
+        self.minio.close()
 
 
 class Passing(http.server.BaseHTTPRequestHandler):
@@ -67,7 +66,7 @@ class Passing(http.server.BaseHTTPRequestHandler):
         elif mode in ("503", "403") or (mode == "no writes" and self.command == "PUT"):
             self.send_error(403 if mode == "403" else 503)
         else:
-            connection = http.client.HTTPConnection(self.server.moto.endpoint.removeprefix("http://"))
+            connection = http.client.HTTPConnection(self.server.minio.endpoint.removeprefix("http://"))
             connection.request(self.command, self.path, body, dict(self.headers))
             answer = connection.getresponse()
             self.send_response_only(answer.status)
@@ -104,12 +103,11 @@ class Streaming:
         self.plan.write_text(PLAN.format(**plain | values))
 
     def in_bucket(self, **values: object) -> Gate:
-        self.gate = Gate()
+        self.gate = Gate(self.place / "minio")
         (self.place / "files").mkdir()
         (self.place / "files/a").write_text("a")
-        self.gate.moto.upload("bucket", self.place / "files")
+        self.gate.minio.upload("bucket", self.place / "files")
         self.hold.environment |= self.gate.variables()
-        # All servers of a process share their objects.
         self.write_plan(store=f"s3://bucket/{self.place.name}", **values)
         return self.gate
 

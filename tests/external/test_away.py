@@ -1,19 +1,18 @@
 """Tests parts of a data directory that disappear and return: moved directories, mounts that appear late,
 layers of a container's image."""
 
-import contextlib
 import os
 import shutil
 import subprocess
 
 import pytest
 
-from file_systems import run
 from hold import Contents, Hold, descriptor, until, write_descriptors
-from test_conditions import expect
-from test_operators import Operator
-from test_page import browser, opened
-from test_serve import Serving
+from serving import expect
+from serving import Operator
+from chunks_page import browser, opened
+from serving import Serving
+from file_systems import mounted
 
 __all__ = ["browser"]
 
@@ -35,21 +34,6 @@ def filled(hold, origin, place, dice):
     hold.run("chunk", "get", write_descriptors(place / "chunks.jsonl", descriptors))
     assert contents.check_listed(hold) == contents.ids()
     return descriptors, contents
-
-
-@contextlib.contextmanager
-def mounted(*words):
-    """Mounts something for the length of a `with` block. The last word is the mount point."""
-    if os.geteuid() != 0:
-        pytest.skip("mounts need root")
-    done = run("mount", *words)
-    if done.returncode != 0:
-        pytest.skip(f"a mount failed: {done.stderr}")
-    try:
-        yield
-    finally:
-        done = run("umount", words[-1])
-        assert done.returncode == 0, f"umount failed: {done.stderr}"
 
 
 def dataset_dir(hold):

@@ -4,7 +4,7 @@ follows a store fetches them again."""
 import shutil
 
 from hold import until
-from test_hidden_chunks import CHUNKS, swapped  # noqa: F401 - the fixture
+from swapped_chunks import CHUNKS, swapped_cache  # noqa: F401 - a fixture
 
 
 def what_is_said(hold):
@@ -15,7 +15,7 @@ def what_is_said(hold):
     return len(hold.ready()), len(files), status["ready"], status["away"]
 
 
-def test_all_commands_agree_about_a_chunk_that_was_removed_by_hand(swapped):  # noqa: F811
+def test_all_commands_agree_about_a_chunk_that_was_removed_by_hand(swapped):
     hold, _ = swapped
     [chunk] = hold.data_dir.glob("dataset_id=*/first_block=50")
     shutil.rmtree(chunk)
@@ -25,7 +25,7 @@ def test_all_commands_agree_about_a_chunk_that_was_removed_by_hand(swapped):  # 
     assert what_is_said(hold) == (CHUNKS, CHUNKS, CHUNKS, 0)
 
 
-def test_a_hold_that_follows_a_store_fetches_again_what_was_removed_by_hand(swapped):  # noqa: F811
+def test_a_hold_that_follows_a_store_fetches_again_what_was_removed_by_hand(swapped):
     hold, _ = swapped
     following = hold.start("apply", "--from", f"file://{hold.data_dir.parent}/store", "--blocks", "0..", "--follow")
     try:

@@ -18,25 +18,18 @@ from typing import Any
 
 import pytest
 
-import own_network
-from engines import HTTPFS
+from engines import CHDB, HTTPFS
 from hold import Hold, environment, number_of, repetitions
 from log_program import LogProgram
-from test_serve import Serving
+from own_network import network  # noqa: F401 - a fixture
+from serving import Serving
 
 QUERIES = number_of("LOGHOLD_CATALOG_QUERIES", repetitions(6, 12))
 CHUNK = 40
 READER = pathlib.Path(__file__).with_name("catalog_reader.py")
-CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"
 # Folders that must be searched before the packages of this process.
 FOLDERS = {"duckdb": HTTPFS, "chdb": CHDB}
 ENGINES = ["duckdb", "pyiceberg", "polars", "datafusion", "chdb"]
-
-
-@pytest.fixture(autouse=True)
-def network() -> Iterator[None]:
-    with own_network.loopback_alone():
-        yield
 
 
 class Weather:

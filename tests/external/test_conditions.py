@@ -8,12 +8,11 @@ import urllib.request
 
 import pytest
 
+from chunks_page import browser, opened
 from file_systems import loop_file_system
 from hold import Hold, until
 from log_program import LogProgram
-from test_operators import Operator
-from test_page import browser, opened
-from test_serve import PLAN, Serving
+from serving import PLAN, Operator, Serving, expect
 
 __all__ = ["browser"]
 
@@ -33,26 +32,6 @@ def served(binary, place, browser):
     yield start
     for serving in running:
         serving.stop()
-
-
-def shown_on(page):
-    """Returns the troubles that the page shows, without the advice."""
-    return page.evaluate("[...document.querySelectorAll('#troubles:not([hidden]) strong')].map(item => item.textContent)")
-
-
-def expect(hold, operator, *codes):
-    """Checks that everything that reports on the daemon reports the same."""
-    until(lambda: sorted(one["code"] for one in operator.ask("/v1/status")["troubles"]) == sorted(codes), f"{codes} are told", 60)
-    status = hold.run("status", "-o", "json").json()
-    assert status["is_well"] == (not codes) and sorted(one["code"] for one in status["troubles"]) == sorted(codes), status
-    assert all(one["for_ms"] >= 0 for one in status["troubles"])
-    if page := getattr(operator, "page", None):
-        told = [one["what"][0].upper() + one["what"][1:] + "." for one in status["troubles"]]
-        until(lambda: shown_on(page) == told, f"the page says {told}", 20)
-        assert page.locator("#verdict").inner_text().startswith(f"{len(told)} thing" if told else "All is well")
-    assert operator.ready().count("[!]") == len(codes)
-    conditions = {key[1] for key, value in operator.metrics().items() if key[0] == "loghold_condition" and value}
-    assert conditions == set(codes)
 
 
 @pytest.fixture

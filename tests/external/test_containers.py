@@ -14,11 +14,11 @@ import pytest
 import yaml
 from confluent_kafka import Producer
 
-from hold import until
+from hold import IS_ROOT, until
 from own_network import loopback_alone
 from servers import Process
+from serving import Operator
 from spoiled_bucket import Minio
-from test_operators import Operator
 
 PACKAGING = pathlib.Path(__file__).parents[2] / "packaging"
 IMAGE = dict(line.split(" ", 1) for line in (PACKAGING / "container/Containerfile").read_text().splitlines() if line[:1].isupper())
@@ -32,7 +32,7 @@ class Container(Operator):
     def __init__(self, binary: pathlib.Path, moved_by: int, variables: dict[str, str], words: list[str] | None = None) -> None:
         self.root, self.address = pathlib.Path(tempfile.mkdtemp()), f"127.0.0.1:{9700 + moved_by}"
         self.root.chmod(0o755)
-        user = int(IMAGE["USER"].split(":")[0]) if os.geteuid() == 0 else os.geteuid()
+        user = int(IMAGE["USER"].split(":")[0]) if IS_ROOT else os.geteuid()
         for folder in ("usr/bin", "data", "secrets", "run/secrets"):
             (self.root / folder).mkdir(parents=True)
         for folder in ("secrets", "run/secrets"):

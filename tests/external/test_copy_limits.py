@@ -121,7 +121,7 @@ def test_one_object_that_fails_is_no_outage(copy: Copy) -> None:
     assert "Warning" not in copy.ask("/b?list-type=2")[2] and copy.troubles() == []
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 def test_a_bucket_that_hangs_is_away(copy: Copy) -> None:
     copy.bucket.put("large", bytes(5 << 20))
     copy.serve()

@@ -1,6 +1,5 @@
 """Elasticsearch's `_bulk`, with its own client and with rsyslog."""
 
-import json
 import pathlib
 import shutil
 import subprocess
@@ -11,8 +10,8 @@ import elasticsearch.helpers
 import pytest
 
 from hold import until
+from query_client import rows
 from stream_daemon import ADDRESS, Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_query import rows
 
 TOKEN = "a-token-of-enough-letters"
 
@@ -82,11 +81,3 @@ def test_rsyslog_needs_only_the_address(idle: Daemon, more: str) -> None:
             shipper.kill()
     assert [row["message"] for row in rows("SELECT message FROM system ORDER BY _record", **right)] == [line.decode(errors="replace") for line in lines]
     assert not (idle.place / "errors").exists()
-
-
-def test_a_handshake_names_the_product_and_makes_no_stream(daemon: Daemon) -> None:
-    paths = ["/", "/_license", "/_xpack", "/_cluster/health", "/_index_template/a", "/_ilm/policy/a", "/a/_refresh?pretty"]
-    for method, path in [(method, path) for method in ("HEAD", "GET") for path in paths]:
-        answer = daemon.open(path, method, Accept="application/json")
-        assert (answer.status, answer.headers["X-Elastic-Product"]) == (200, "Elasticsearch")
-    assert isinstance(json.loads(answer.read()), dict) and daemon.ask("/v1/streams")["streams"] == []

@@ -7,25 +7,16 @@ import pathlib
 
 import duckdb
 import polars
-import pyarrow
-import pyarrow.parquet
 import pytest
 
 from hold import descriptor, number_of, write_descriptors
+from sample_chunks import ROWS, parquet
 
-ROWS = 1_000
 CHUNKS = number_of("LOGHOLD_ENGINE_CHUNKS", 40)
 GLOBS = {
     "named": "dataset_id=*/first_block=*/last_block=*/chunk=*/{table}.parquet",
     "short": "*/*/*/*/{table}.parquet",
 }
-
-
-def parquet(first):
-    sink = pyarrow.BufferOutputStream()
-    rows = {"number": list(range(first, first + ROWS)), "chunk_first": [first] * ROWS}
-    pyarrow.parquet.write_table(pyarrow.table(rows), sink)
-    return sink.getvalue().to_pybytes()
 
 
 def serve(origin, count):

@@ -13,7 +13,7 @@ import tempfile
 
 import pytest
 
-from hold import RUN_SECONDS_MAX, descriptor, environment, write_descriptors
+from hold import IS_ROOT, RUN_SECONDS_MAX, descriptor, environment, write_descriptors
 from log_program import LogProgram
 
 # No other process runs as this user, so the limit counts only our threads.
@@ -41,7 +41,7 @@ def run_with(threads, program, words):
     return subprocess.run([program, *words], capture_output=True, text=True, timeout=RUN_SECONDS_MAX, env=environment(), preexec_fn=become)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+@pytest.mark.skipif(not IS_ROOT, reason="needs root, to become another user")
 def test_with_too_few_threads_it_says_so_and_with_enough_it_works(binary, origin, open_place):
     program = shutil.copy(binary, open_place / "loghold")
     one = descriptor("threads", 0, 1, {"blocks.parquet": origin.put("0", b"PAR1")})
@@ -59,7 +59,7 @@ def test_with_too_few_threads_it_says_so_and_with_enough_it_works(binary, origin
     assert codes == sorted(codes, reverse=True), f"more threads are never worse: {codes}"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+@pytest.mark.skipif(not IS_ROOT, reason="needs root, to become another user")
 def test_a_demo_with_too_few_threads_says_so(binary, open_place):
     program = shutil.copy(binary, open_place / "loghold")
     codes = []
@@ -101,7 +101,7 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+@pytest.mark.skipif(not IS_ROOT, reason="needs root, to become another user")
 def test_a_follower_without_a_watch_looks_by_itself(binary, open_place):
     if int(pathlib.Path("/proc/sys/fs/inotify/max_user_instances").read_text()) > 9000:
         pytest.skip("this system allows more inotify instances than a test may take")

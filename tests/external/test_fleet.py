@@ -12,39 +12,11 @@ import pytest
 
 from engines import client
 from file_systems import loop_file_system
+from fleet_plan import LOOKS, PLAN, SIGNS, follow_last_plan
 from hold import Hold, until
-from servers import Moto
-from test_conditions import expect
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving, expect
 
 BLOCKS = 300
-PLAN = """
-dataset = "trial"
-store = "{store}"
-numbering = "one-per-block"
-finality = {{ lag = 0 }}
-[cut]
-records = 10
-[[table]]
-file = "records.parquet"
-columns = "raw"
-"""
-SIGNS = ("--every", "900ms", "--drain", "500ms")
-LOOKS = ("--every", "200ms", "--silent-after", "3s", "--lost-after", "5s")
-
-
-def follow_last_plan(hold: Hold, url: str, rows: list[dict[str, object]]) -> bool:
-    """Whether these workers follow a plan that a planner would leave as it is.
-
-    Counting copies is not enough: if the first plan knew only some workers, all copies are in place for a
-    moment before the next plan balances them.
-    """
-    run = hold.run("fleet", "place", "--fleet", url, "--dry-run", "-o", "json", code=None)
-    if run.code != 0:
-        return False
-    [planned] = run.json()
-    return not planned["is_new"] and all(row["plan"] == planned["plan"] for row in rows)
 
 
 class Fleet:
@@ -113,9 +85,9 @@ def fleet(request, binary, place):
         (place / "store").mkdir()
         made = Fleet(binary, place, f"file://{place}/store", {})
     else:
-        moto = request.getfixturevalue("moto")
-        moto.client().create_bucket(Bucket="fleet")
-        made = Fleet(binary, place, f"s3://fleet/{place.name}", moto.variables())
+        minio = request.getfixturevalue("minio")
+        minio.client().create_bucket(Bucket="fleet")
+        made = Fleet(binary, place, f"s3://fleet/{place.name}", minio.variables())
     yield made
     made.close()
 
@@ -209,7 +181,7 @@ def test_a_worker_answers_for_what_others_have(fleet):
             serving.running.kill()
 
 
-# moto answers one request at a time. With many at once, the last one can wait for a second, and a worker then sends it again.
+# With many requests at once, the last one can wait for a second on a busy machine, and a worker then sends it again.
 FEW_AT_ONCE = ("--connections", "2")
 
 
@@ -219,7 +191,7 @@ def downloads_in(requests):
 
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_what_a_worker_fetches_comes_from_others(fleet, request):
-    moto, served = request.getfixturevalue("moto"), []
+    minio, served = request.getfixturevalue("minio"), []
 
     def join(name):
         hold = fleet.hold(name)
@@ -228,7 +200,7 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
         until(lambda: name in fleet.status(), "it has joined")
 
     def files_fetched():
-        return len(downloads_in(moto.requests))
+        return len(downloads_in(minio.requests))
 
     try:
         # Each worker reads one footer from the store, for the columns of its table.
@@ -250,9 +222,9 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
             serving.running.kill()
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
-def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes(fleet):
+def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes(fleet, minio):
     served = {}
     try:
         for name in "abc":
@@ -278,11 +250,11 @@ def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes
 
         served["b"].running.process.send_signal(signal.SIGSTOP)
         waits = [takes(key) for key in keys[:2]]
-        with Moto.silence():
+        with minio.silence:
             waits += [takes(key) for key in (keys[2], keys[3], keys[6])]
         # The same for objects that were listed.
         assert reader.list_objects_v2(Bucket="fleet", Prefix=keys[4].split("chunks/")[0])["KeyCount"] > 0
-        with Moto.silence():
+        with minio.silence:
             waits += [takes(key) for key in keys[4:6]]
         # On a machine that is busy with other tests, part of this time is not waiting for the store.
         assert max(waits) < 3 and sorted(waits)[3] < 2, waits
@@ -294,7 +266,7 @@ def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes
 @pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_away(fleet, request):
-    moto, hold = request.getfixturevalue("moto"), fleet.hold("a")
+    minio, hold = request.getfixturevalue("minio"), fleet.hold("a")
     hold.environment |= {"LOGHOLD_WORKER": "a", "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "1s"}
     serving = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
     try:
@@ -302,8 +274,8 @@ def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_awa
         fleet.run("plan")
         until(lambda: min(fleet.copies("a")) == 1, "it has all")
         until(lambda: any(hold.data_dir.rglob("names.json")), "it has found the table")
-        until(lambda: not any("/manifests/" in path for _, path in requests_of_a_second(moto)), "it has read the table")
-        with Moto.silence(), urllib.request.urlopen(f"http://{serving.address}/v1/namespaces/trial/tables/records", timeout=60) as answer:
+        until(lambda: not any("/manifests/" in path for _, path in requests_of_a_second(minio)), "it has read the table")
+        with minio.silence, urllib.request.urlopen(f"http://{serving.address}/v1/namespaces/trial/tables/records", timeout=60) as answer:
             assert json.load(answer)["metadata"]["snapshots"][0]["summary"]["total-records"] == str(BLOCKS)
     finally:
         serving.running.kill()
@@ -311,7 +283,7 @@ def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_awa
 
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_planner_says_that_its_store_was_removed(fleet, request):
-    bucket = request.getfixturevalue("moto").client()
+    bucket = request.getfixturevalue("minio").client()
     fleet.join("a")
     fleet.plan()
     until(lambda: min(fleet.copies()) == 1, "it has all")
@@ -320,16 +292,16 @@ def test_a_planner_says_that_its_store_was_removed(fleet, request):
     until(lambda: "if its stream was removed" in fleet.planners[0].said(), "the planner says so")
 
 
-def requests_of_a_second(moto):
-    before = len(moto.requests)
+def requests_of_a_second(minio):
+    before = len(minio.requests)
     threading.Event().wait(1)
-    return moto.requests[before:]
+    return minio.requests[before:]
 
 
 @pytest.mark.waits
 @pytest.mark.parametrize("fleet", ["bucket"], indirect=True)
 def test_a_new_chunk_leaves_the_store_once(fleet, request):
-    moto, served = request.getfixturevalue("moto"), []
+    minio, served = request.getfixturevalue("minio"), []
     try:
         for name in "abc":
             hold = fleet.hold(name)
@@ -338,12 +310,12 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
             hold.environment |= {"LOGHOLD_WORKER": name, "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "15s"}
             served.append(Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet", *FEW_AT_ONCE))
         until(lambda: len(fleet.status()) == 3, "all have joined")
-        before = len(moto.requests)
+        before = len(minio.requests)
         fleet.planners.append(fleet.plain.start("fleet", "run", "--fleet", fleet.url, "--copies", "2", "--every", "13s"))
         until(lambda: min(fleet.copies("abc")) == 2, "all is in place", 90)
         # Each worker also reads the footer of the last chunk, for the columns of its table.
-        until(lambda: len(downloads_in(moto.requests[before:])) >= BLOCKS // 10 + len(served), "all have read the footer")
-        fetched = downloads_in(moto.requests[before:])
+        until(lambda: len(downloads_in(minio.requests[before:])) >= BLOCKS // 10 + len(served), "all have read the footer")
+        fetched = downloads_in(minio.requests[before:])
         assert len(fetched) - len(served) == len(set(fetched)) == BLOCKS // 10, len(fetched)
         assert sum(f"/chunks/{BLOCKS - 10}-" in path for path in fetched) == 1 + len(served)
     finally:
@@ -356,7 +328,7 @@ def test_a_new_chunk_leaves_the_store_once(fleet, request):
 def test_a_worker_asks_the_store_as_often_as_its_costs_say(fleet, request):
     """A worker makes one write and about three reads for each sign of life. The endpoint also reads every ten
     seconds."""
-    moto, hold = request.getfixturevalue("moto"), fleet.hold("a")
+    minio, hold = request.getfixturevalue("minio"), fleet.hold("a")
     hold.environment |= {"LOGHOLD_WORKER": "a", "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "1800ms"}
     serving = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
     try:
@@ -364,10 +336,10 @@ def test_a_worker_asks_the_store_as_often_as_its_costs_say(fleet, request):
         fleet.run("plan")
         until(lambda: min(fleet.copies("a")) == 1 and fleet.status()["a"]["chunks_missing"] == 0, "it has all")
         threading.Event().wait(2)
-        before = len(moto.requests)
+        before = len(minio.requests)
         threading.Event().wait(9)
         # The endpoint reads all chunks of the new plan once.
-        asked = [method for method, path in moto.requests[before:] if "/fleet/" in path.removeprefix("/fleet/")]
+        asked = [method for method, path in minio.requests[before:] if "/fleet/" in path.removeprefix("/fleet/")]
     finally:
         serving.running.kill()
     signs, reads = asked.count("PUT"), asked.count("GET") + asked.count("HEAD")

@@ -6,7 +6,7 @@ import pyarrow.parquet
 
 from hold import until
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from test_named_streams import sealed, send
+from stream_steps import sealed, send
 
 
 def test_a_worker_has_no_replaced_row_and_notices_a_removal(idle: Daemon) -> None:

@@ -12,8 +12,8 @@ import duckdb
 import pytest
 
 from hold import Contents, descriptor, number_of, until, write_descriptors
-from test_engines import ROWS, parquet
-from test_serve import Serving
+from sample_chunks import ROWS, parquet
+from serving import Serving
 
 DATASET, CHUNKS = "healed", 3
 KILLS = number_of("LOGHOLD_KILLS", 6)

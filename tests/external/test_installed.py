@@ -12,7 +12,7 @@ import pyarrow.parquet
 import pytest
 
 from hold import Hold, descriptor, write_descriptors
-from test_serve import Serving
+from serving import Serving
 
 ROOT = pathlib.Path(__file__).parents[2]
 

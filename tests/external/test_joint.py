@@ -11,8 +11,7 @@ import pyarrow.parquet
 import pytest
 
 from hold import Hold, until
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
 
 PLAN = """
 dataset = "d"

@@ -18,28 +18,22 @@ import pytest
 from confluent_kafka import Producer
 from kafka.protocol.old.commit import OffsetCommitRequest, OffsetFetchRequest
 
-import test_otlp
-from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
+import otlp_client
+from daemons import HELD, Member, by_sql, three_members  # noqa: F401 - a fixture
 from hold import until
 from journal_objects import unpacked
+from kafka_requests import ask_broker, error_codes
 from own_network import apart
 from servers import Process
+from spoiled_bucket import AWAY
+from stream_steps import FIXTURES, column, sealed, send, troubles
 from table_reader import read_column
-from test_named_streams import column, sealed, send, troubles
-from test_overtaken import ask_broker, error_codes
-
-FIXTURES = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures"
-AWAY = (503, "SlowDown")
 
 
 def rows_at(member: Member, table: str, name: str = "n") -> list[typing.Any]:
     """Reads a table at the port of this very daemon."""
     with apart() as reader:
         return reader.submit(read_column, member.environment, f"http://127.0.0.1:{member.engines}", table, name).result(60)
-
-
-def by_sql(member: Member, sql: str, status: int = 200) -> typing.Any:
-    return member.ask("/v1/query", status, "POST", sql.encode(), Accept="application/json")
 
 
 def journal(member: Member) -> dict[str, bytes]:
@@ -330,9 +324,9 @@ def test_shippers_reach_the_owner_through_a_standby_and_their_columns_outlive_it
     first, second, third = members
     first.join(*HELD)
     second.join(*HELD)
-    body = test_otlp.spans(2, trace_state="x" * 100_000).SerializeToString()
-    assert test_otlp.call(body, address=second.address) == test_otlp.post(second, "/v1/traces", body) == b""
-    assert test_otlp.refusal(body[:-1], address=second.address)[0] == "INVALID_ARGUMENT"
+    body = otlp_client.spans(2, trace_state="x" * 100_000).SerializeToString()
+    assert otlp_client.call(body, address=second.address) == otlp_client.post(second, "/v1/traces", body) == b""
+    assert otlp_client.refusal(body[:-1], address=second.address)[0] == "INVALID_ARGUMENT"
     assert not second.ask("/a/_bulk", 200, "POST", b'{"index":{}}\n{"n":1}\n')["errors"]
     second.kill()
     first.kill()

@@ -12,14 +12,14 @@ import typing
 
 import pytest
 
-from hold import RUN_SECONDS_MAX, number_of, repetitions, until
+from hold import RUN_SECONDS_MAX, SEED, number_of, repetitions, until
+from kafka_client import positions
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_named_streams import column
+from stream_steps import column
 
 PROGRAMS = pathlib.Path(__file__).parent / "kafka_clients"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 KILLS = number_of("LOGHOLD_KAFKA_KILLS", repetitions(1, 3))
-SEED = number_of("LOGHOLD_SEED", random.randrange(1 << 32))
 
 # Only `cargo xtask prove` installs the client in Java, which comes with Trino.
 JAVA = ["java"] if number_of("LOGHOLD_KAFKA_JAVA", 0) else []
@@ -57,10 +57,6 @@ def lines(numbers: range) -> str:
 
 def as_read(offset: int, number: int) -> list[str]:
     return [str(offset), f"k{number}", f"v{number}", f'{{"n":{number}}}']
-
-
-def positions(daemon: Daemon, stream: str) -> dict[str, int]:
-    return {one["name"]: one["position"] for one in daemon.ask(f"/v1/streams/{stream}")["consumers"]}
 
 
 @pytest.mark.parametrize("client", CLIENTS)

@@ -17,11 +17,10 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from hold import RUN_SECONDS_MAX, until
 from kafka import KafkaConsumer
 from kafka import TopicPartition as Partition
+from kafka_client import BROKER, member, refused, send, take
+from query_client import rows
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_kafka import BROKER, member, refused, send, take
-from test_limits import FIXTURES
-from test_named_streams import sealed
-from test_query import rows
+from stream_steps import FIXTURES, sealed
 
 
 def make(name: str, partitions: int = 1, replicas: int = 1, **settings: str) -> None:
@@ -51,9 +50,8 @@ def numbered(numbers: range, padding: int = 0) -> list[dict[str, object]]:
     return [{"value": json.dumps({"n": n, "padding": "x" * padding})} for n in numbers]
 
 
-def test_each_partition_has_offsets_without_gaps_through_growth_kills_and_trims(idle: Daemon) -> None:
-    print("seed", seed := random.randrange(1 << 32))
-    dice, expected, count = random.Random(seed), list[tuple[int, int, int]](), 1
+def test_each_partition_has_offsets_without_gaps_through_growth_kills_and_trims(idle: Daemon, dice: random.Random) -> None:
+    expected, count = list[tuple[int, int, int]](), 1
     options = ("--seal-after", "1s")
     idle.serve(*options)
 

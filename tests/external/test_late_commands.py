@@ -8,17 +8,15 @@ import socket
 import subprocess
 import threading
 import time
-import typing
 from collections.abc import Iterator
 
 import pytest
 
-from daemons import Member, three_members  # noqa: F401 - a fixture
+from daemons import Member, three_members, values  # noqa: F401 - a fixture
 from hold import RUN_SECONDS_MAX, until
+from spoiled_bucket import AWAY
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_journal import AWAY, by_sql
-from test_named_streams import send
-from test_upkeep import AT_ONCE, committed_folders, seal_each
+from stream_steps import AT_ONCE, committed_folders, seal_each, send
 
 
 @contextlib.contextmanager
@@ -42,10 +40,6 @@ def asking(daemon: Daemon, *words: str) -> Iterator[subprocess.Popen[bytes]]:
 def ended(command: subprocess.Popen[bytes]) -> tuple[int, str]:
     said = command.communicate(timeout=RUN_SECONDS_MAX)[1]
     return command.returncode, said.decode()
-
-
-def values(member: Member) -> typing.Any:
-    return by_sql(member, "SELECT list(n ORDER BY _record) AS n FROM a")[0]["n"]
 
 
 def without_its_bucket(member: Member) -> None:

@@ -18,7 +18,8 @@ import duckdb
 import pytest
 
 from hold import descriptor, number_of, sha256, write_descriptors
-from test_engines import ROWS, parquet
+from sample_chunks import ROWS, parquet
+from scripts import python
 
 CHUNKS = 20
 QUERIES = number_of("LOGHOLD_STORM_QUERIES", 40)
@@ -60,18 +61,6 @@ def test_duckdb_opens_the_files_of_the_range_only(hold, chunks):
         assert files_scanned(plan) == 2, plan
         id = "0x" + sha256(DATASET.encode())
         assert connection.sql(f"SELECT count(*) FROM loghold_chunks('{id}', 'blocks', 0, 1)").fetchall() == [(1000,)]
-
-
-def python(hold, module, script, variables=None):
-    """Runs a script with a module that `sql-init` has printed."""
-    directory = hold.data_dir.parent
-    (directory / f"loghold_{module}.py").write_text(hold.run("sql-init", module).stdout)
-    path = directory / "script.py"
-    path.write_text(textwrap.dedent(script))
-    environment = os.environ | hold.environment | {"PYTHONPATH": str(directory)} | (variables or {})
-    done = subprocess.run([sys.executable, str(path)], capture_output=True, text=True, env=environment, timeout=90, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 def test_polars_opens_the_files_of_the_range_only(hold, chunks):

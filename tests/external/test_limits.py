@@ -13,12 +13,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from file_systems import mounted
 from hold import until
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_away import mounted
-from test_named_streams import column, sealed, send, troubles
+from stream_steps import FIXTURES, column, sealed, send, troubles
 
-FIXTURES = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures"
 AT_ONCE = ("--seal-after", "1ms")
 BEGUN = {
     "headers": b"GET /livez HTTP/1.1\r\nX: ",
@@ -147,6 +146,7 @@ def test_a_stream_can_be_removed_after_a_start_with_no_byte_free(idle: Daemon) -
             idle.kill()
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("begun", BEGUN)
 def test_stalled_clients_give_way_to_probes_and_appends(idle: Daemon, begun: str) -> None:
     idle.serve("--memory", "256MiB")

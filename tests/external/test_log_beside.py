@@ -10,8 +10,7 @@ import pytest
 
 from hold import Hold, until
 from log_program import LogProgram, ids_in
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
 
 PLAN = """
 dataset = "readings"

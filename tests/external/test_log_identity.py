@@ -3,7 +3,6 @@ other logs, restarts and lost mounts."""
 
 import concurrent.futures
 import json
-import os
 import pathlib
 import shutil
 import signal
@@ -13,10 +12,9 @@ import threading
 
 import pytest
 
-from hold import Hold, until
+from hold import IS_ROOT, Hold, until
 from log_program import LogProgram
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
 
 CLIENT = pathlib.Path(__file__).parents[2] / "packaging/python"
 sys.path.insert(0, str(CLIENT))
@@ -122,7 +120,7 @@ def test_another_log_in_the_same_place_is_seen_by_all_that_ask(serve, log, place
 
 
 def test_a_mount_that_goes_away_is_an_error_for_who_asks_and_ends_nobody(binary, place):
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("only root may mount file systems")
     (place / "lower").mkdir()
     (place / "mount").mkdir()

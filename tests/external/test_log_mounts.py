@@ -1,11 +1,11 @@
 """Follows a log through a mount that caches, as NFS and shared folders do, and a log that is moved away."""
 
-import os
 import subprocess
 
 import pytest
 
 from log_program import LogProgram
+from hold import IS_ROOT
 
 FORMATS = {"format-1": ["--format-version", "1"], "format-2": []}
 
@@ -22,7 +22,7 @@ def log(request, binary, place):
 @pytest.fixture(params=["bindfs", "overlay"])
 def mount(request, place):
     """Gives the log's directory through another file system, which does not notice writes to the original."""
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("only root may mount file systems")
     point, upper, work = (place / name for name in ("mount", "upper", "work"))
     for directory in (point, upper, work):
@@ -63,7 +63,7 @@ def test_a_follower_ends_and_says_so_when_another_log_is_put_in_the_place_of_its
 @pytest.mark.parametrize("first", ["below", "through"])
 def test_of_two_writers_that_a_mount_lets_in_the_older_one_stops(binary, log, place, first):
     """Some mounts pass on no locks, such as NFS with `nolock`. There the later writer can open the log."""
-    if os.geteuid() != 0:
+    if not IS_ROOT:
         pytest.skip("only root may mount file systems")
     point = place / "no-locks"
     point.mkdir()

@@ -12,8 +12,7 @@ import pytest
 
 from hold import Hold, environment, number_of, repetitions
 from log_program import LogProgram, ids_in
-from test_operators import Operator
-from test_serve import Serving
+from serving import Operator, Serving
 
 ROUNDS = number_of("LOGHOLD_WORLD_ROUNDS", repetitions(2, 4))
 STEPS = number_of("LOGHOLD_WORLD_STEPS", 60)

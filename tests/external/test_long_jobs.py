@@ -7,12 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
+from daemons import HELD, Member, three_members, values  # noqa: F401 - a fixture
 from hold import until
-from spoiled_bucket import Fault
-from test_journal import AWAY
-from test_late_commands import values
-from test_named_streams import send
+from spoiled_bucket import AWAY, Fault
+from stream_steps import send
 
 
 def away_once(is_it: Callable[[str, str], bool], has_begun: threading.Event) -> Callable[[str, str], Fault]:

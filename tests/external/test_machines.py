@@ -17,12 +17,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import servers
+from alert_rules import alerts
 from engines import DuckDb, client, of_duckdb
+from fleet_plan import PLAN, follow_last_plan
 from hold import Hold, environment, number_of, until
 from machines import some_machines
-from test_fleet import PLAN, follow_last_plan
-from test_packaging import alerts
-from test_serve import Serving
+from serving import Serving
 
 WORKERS = number_of("LOGHOLD_MACHINES", 5)
 ROUNDS = number_of("LOGHOLD_MACHINES_ROUNDS", 1)
@@ -330,7 +330,7 @@ def test_others_take_the_chunks_of_a_worker_that_is_cut_off_until_it_is_back(fle
     until(lambda: fleet.says("w0")[2] == ["here"], "it is back", 90)
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 def test_a_list_comes_soon_after_the_machine_of_the_bucket_is_gone(fleet):
     fleet.add("w0")
     fleet.plan()
@@ -348,7 +348,7 @@ def test_a_list_comes_soon_after_the_machine_of_the_bucket_is_gone(fleet):
     assert of_duckdb(fleet.addresses["w0"], [Queries.SQL], KEYS, QUERY_SECONDS) == before
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 def test_nobody_waits_long_for_a_bucket_that_takes_connections_and_is_silent(fleet):
     for name in ("w0", "w1"):
         fleet.add(name)

@@ -1,6 +1,5 @@
-"""Named streams as an operator has them: names, restarts, removal, namespaces in a shared bucket, and limits."""
+"""Streams in a shared bucket, on a small disk and in large numbers, as PyIceberg reads them."""
 
-import contextlib
 import json
 import os
 import pathlib
@@ -9,133 +8,25 @@ import resource
 import shutil
 import threading
 import time
-import typing
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from pyiceberg.catalog import Catalog, load_catalog
 
-from hold import RUN_SECONDS_MAX, number_of, until
-from own_network import apart
-from servers import Moto, free_port
+from file_systems import mounted
+from hold import number_of, until
+from servers import Moto
+from spoiled_bucket import STORE
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401
-from table_reader import read_column
-from test_away import mounted
+from stream_steps import catalog, column, machines, sealed, send, troubles
 
 FIXTURE = pathlib.Path(__file__).parents[2] / "crates/loghold/tests/fixtures/streams-1"
 STREAMS = number_of("LOGHOLD_STREAMS", 150)
-STORE = ("--store", "s3://shared/tables")
-
-
-def catalog(daemon: Daemon) -> Catalog:
-    return load_catalog("loghold", type="rest", uri=daemon.ask("/v1/streams")["engines"])
-
-
-def column(daemon: Daemon, table: str, name: str) -> list[typing.Any]:
-    with apart() as reader:
-        return reader.submit(read_column, daemon.environment, daemon.ask("/v1/streams")["engines"], table, name).result(RUN_SECONDS_MAX)
-
-
-def send(daemon: Daemon, stream: str, *numbers: float, status: int = 201) -> typing.Any:
-    return daemon.post(stream, json.dumps([{"n": number} for number in numbers]).encode(), status)
-
-
-def sealed(daemon: Daemon) -> None:
-    until(lambda: all(row["unsealed"] == 0 for row in daemon.ask("/v1/streams")["streams"]), "all is sealed")
-
-
-def troubles(daemon: Daemon) -> list[str]:
-    return [trouble["code"] for trouble in daemon.ask("/v1/status")["troubles"]]
 
 
 def mapped_bytes(process: int, below: pathlib.Path) -> int:
     """Returns how much of these files counts as memory of a process. The program's own file is large in tests."""
     maps = re.findall(r"^[0-9a-f]+-[0-9a-f]+ ([^\n]*)\n.*?^Rss: +(\d+)", pathlib.Path(f"/proc/{process}/smaps").read_text(), re.M | re.S)
     return sum(int(size) << 10 for name, size in maps if str(below) in name)
-
-
-@contextlib.contextmanager
-def machines(first: Daemon) -> Iterator[tuple[Moto, Daemon, tuple[str, ...]]]:
-    """Gives a bucket, a second daemon that is not started yet, and the options for its addresses."""
-    (first.place / "other").mkdir()
-    second, bucket = Daemon(first.binary, first.place / "other"), Moto()
-    second.address = f"127.0.0.1:{free_port()}"
-    for daemon in (first, second):
-        daemon.environment |= bucket.variables()
-    bucket.client().create_bucket(Bucket="shared")
-    try:
-        yield bucket, second, ("--s3", "0", "--http", second.address)
-    finally:
-        second.kill()
-        first.kill()
-        for item in bucket.client().list_objects_v2(Bucket="shared").get("Contents", []):
-            bucket.client().delete_object(Bucket="shared", Key=item["Key"])
-        bucket.close()
-
-
-def test_a_name_makes_one_table_and_a_name_that_engines_would_confuse_with_it_is_refused(daemon: Daemon) -> None:
-    assert catalog(daemon).list_namespaces() == [("default",)] and catalog(daemon).list_tables("default") == []
-    send(daemon, "Web-Logs.v2", 1)
-    assert catalog(daemon).list_tables("default") == [("default", "web_logs_v2")]
-    assert send(daemon, "web_logs-V2", 2, status=409)["code"] == "name_taken"
-    assert "Web-Logs.v2" in daemon.ask("/v1/streams/web_logs_v2", 404)["detail"]
-    for name in ("a%20b", "a%2Fb", "%2E%2E", "x" * 250):
-        send(daemon, name, 1, status=400)
-    send(daemon, "x" * 249, 1)
-    daemon.post("broken", b'{"n":', 400)
-    assert [row["name"] for row in daemon.ask("/v1/streams")["streams"]] == ["Web-Logs.v2", "x" * 249]
-    assert column(daemon, "default.web_logs_v2", "n") == [1]
-
-
-def test_a_stream_has_consumers_and_keys_and_keeps_them_over_a_kill(daemon: Daemon) -> None:
-    for _ in range(2):
-        assert daemon.post("orders", b'{"n":1}\n{"n":2}', Idempotency_Key="first")["first"] == 1
-        daemon.ask("/v1/streams/orders/consumers/billing?position=1", method="PUT")
-        daemon.kill()
-        daemon.serve()
-    assert [json.loads(line)["id"] for line in daemon.open("/v1/streams/orders/records?consumer=billing")] == [2]
-    assert daemon.ask("/v1/streams/orders/trim?keep-records=0", 409, "POST")["code"] == "not_seen", "nothing is sealed"
-    assert daemon.ask("/v1/streams/orders")["keep"] == ["7d"]
-    assert "is served already" in daemon.run("--data-dir", daemon.place / "hold", "serve", daemon.place / "data", "--s3", 0, "--http", 0, code=8).stderr
-
-
-def test_sealed_records_leave_the_log_and_stay_in_the_table(idle: Daemon) -> None:
-    idle.serve("--seal-after", "100ms", "--keep", "unseen")
-    send(idle, "orders", 1, 2)
-    sealed(idle)
-    idle.kill()
-    idle.serve("--keep", "unseen")
-    until(lambda: idle.ask("/v1/streams/orders")["first"] is None, "the log is trimmed")
-    send(idle, "orders", 0.5, 4)
-    idle.post("orders", b'{"n":"none"}')
-    assert column(idle, "default.orders", "n") == [1, 2, 0.5, 4, None]
-    until(lambda: idle.metrics()["loghold_misfits", "orders"] == 1, "the misfit is counted")
-
-
-def test_a_removed_stream_leaves_no_file_and_its_name_begins_anew(idle: Daemon) -> None:
-    idle.serve("--seal-after", "100ms")
-    for stream in ("orders", "other"):
-        send(idle, stream, 1)
-    sealed(idle)
-    send(idle, "orders", 2)
-    sealed(idle)
-    follow = ("--data-dir", idle.place / "copy", "apply", "--from", idle.ask("/v1/streams/orders")["store"])
-    idle.run(*follow)
-    assert column(idle, "default.orders", "n") == [1, 2]
-    idle.ask("/v1/streams/orders", method="DELETE")
-    (left,) = (path for path in idle.entries() if "orders" in path.parts and path.is_file())
-    assert json.loads(left.read_text())["is_removed"] and catalog(idle).list_tables("default") == [("default", "other")]
-    idle.post("orders", b'{"n":"text"}')
-    assert column(idle, "default.orders", "n") == ["text"]
-    sealed(idle)
-    idle.run(*follow[:-1], idle.ask("/v1/streams/orders")["store"])
-    assert len(json.loads(idle.run("--data-dir", idle.place / "copy", "chunk", "ls", "--json").stdout)) == 1, "a hold forgets it too"
-    # This is what a crash leaves right after the commit point of a removal.
-    idle.kill()
-    (idle.place / "data/streams/other").rename(idle.place / "data/removed/other")
-    idle.serve()
-    until(lambda: all(path.name != "other" or "_streams" in path.parts for path in idle.entries()), "the removal is finished")
 
 
 def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_of_all(idle: Daemon) -> None:
@@ -190,51 +81,6 @@ def test_a_new_machine_takes_the_streams_over_and_the_old_one_gives_them_up(idle
         (idle.place / "data/streams/web_orders").rename(idle.place / "data/removed/web_orders")
         idle.serve("--take-over")
         assert column(idle, "default.web_orders", "n") == [1, 2, 2.5]
-
-
-def test_of_two_copies_of_a_directory_only_one_is_served(idle: Daemon) -> None:
-    idle.serve("--store", idle.place / "store")
-    idle.kill()
-    shutil.copytree(idle.place / "data", idle.place / "copy", ignore=shutil.ignore_patterns("hold"))
-    idle.serve()
-    until(lambda: len(list((idle.place / "store/_claims/default").glob("*.json"))) == 2, "the start is claimed")
-    assert str(idle.place / "data") in idle.run("serve", idle.place / "copy", "--s3", 0, "--http", 0, code=8).stderr
-
-
-def test_a_directory_that_goes_away_takes_no_records_and_the_status_says_so(daemon: Daemon) -> None:
-    send(daemon, "orders", 1)
-    (daemon.place / "data/streams/orders/log").rename(daemon.place / "log")
-    send(daemon, "orders", 2, status=503)
-    until(lambda: troubles(daemon), "the log is missed")
-    for words in ([], ["--data-dir", daemon.place / "data"]):
-        assert "orders" in daemon.run("status", "--check", *words, code=1).stdout
-    (daemon.place / "data").rename(daemon.place / "gone")
-    send(daemon, "new", 1, status=503)
-    assert not (daemon.place / "data").exists()
-
-
-def test_a_restored_directory_says_what_it_lacks_and_keeps_the_records_of_both(idle: Daemon) -> None:
-    store = ("--store", idle.place / "store", "--seal-after", "100ms")
-    idle.serve(*store)
-    send(idle, "orders", 1)
-    sealed(idle)
-    shutil.copytree(idle.place / "data", idle.place / "backup", ignore=shutil.ignore_patterns("hold"))
-    send(idle, "orders", 2)
-    send(idle, "later", 7)
-    sealed(idle)
-    idle.kill()
-    shutil.rmtree(idle.place / "data")
-    (idle.place / "backup").rename(idle.place / "data")
-    idle.serve(*store)
-    send(idle, "orders", 3)
-
-    def advised() -> str:
-        return " ".join(trouble["what"] for trouble in idle.ask("/v1/status")["troubles"] if "--take-over" in trouble["what"] + trouble["advice"])
-
-    until(lambda: "orders" in advised() and "later" in advised(), "both streams are named")
-    idle.kill()
-    idle.serve(*store, "--take-over")
-    assert [column(idle, table, "n") for table in ("default.orders", "default.later")] == [[1, 2, 3], [7]]
 
 
 def test_many_small_streams_take_little_and_one_more_is_refused(idle: Daemon) -> None:
@@ -297,6 +143,7 @@ def test_a_small_disk_takes_many_times_its_size_and_refuses_for_a_while_when_not
             idle.kill()
 
 
+@pytest.mark.alone
 def test_producers_are_slowed_while_the_sealer_is_far_behind(idle: Daemon) -> None:
     body = (json.dumps({"text": "a" * 1_000_000}).encode() + b"\n") * 15
 

@@ -8,11 +8,11 @@ import subprocess
 import pytest
 
 from engines import Engines
-from hold import Hold, descriptor, write_descriptors
+from hold import IS_ROOT, Hold, descriptor, write_descriptors
 from log_program import LogProgram
-from test_serve import Serving, write_rows
+from serving import Serving, write_rows
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to mount file systems")
+pytestmark = pytest.mark.skipif(not IS_ROOT, reason="needs root, to mount file systems")
 
 CONTAINER = ("unshare", "--pid", "--fork", "--mount-proc")
 # Files are so small that each trim removes some directories.

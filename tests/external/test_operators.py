@@ -15,45 +15,13 @@ import urllib.request
 import jsonschema
 import openapi_spec_validator
 import pytest
-from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from prometheus_client.parser import text_string_to_metric_families as text_of_old_programs
 
 from hold import Hold, descriptor, until, write_descriptors
 from log_program import LogProgram
-from test_serve import PLAN, Serving
+from serving import PLAN, Operator, Serving, is_json
 
 TOKEN = "0123456789abcdef0123456789abcdef"
-
-
-def is_json(kind):
-    return kind in ("application/json", "application/problem+json")
-
-
-class Operator:
-    """A client of the HTTP interface."""
-
-    def __init__(self, serving):
-        self.address = serving.told["http"].removeprefix("http://")
-
-    def open(self, path, method="GET", body=None, **headers):
-        connection = http.client.HTTPConnection(self.address, timeout=20)
-        headers = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request(method, path, body, headers)
-        return connection.getresponse()
-
-    def ask(self, path, status=200, method="GET", body=None, **headers):
-        answer = self.open(path, method, body, **headers)
-        text = answer.read().decode()
-        assert answer.status == status, (path, answer.status, text)
-        return json.loads(text) if is_json(answer.headers["Content-Type"]) else text
-
-    def ready(self):
-        """Returns every check and every condition, whether the daemon is ready or not."""
-        return self.open("/readyz?verbose").read().decode()
-
-    def metrics(self):
-        families = text_string_to_metric_families(self.ask("/metrics", Accept="application/openmetrics-text"))
-        return {(sample.name, *sample.labels.values()): sample.value for family in families for sample in family.samples}
 
 
 @pytest.fixture
@@ -191,6 +159,7 @@ class Events:
         return events
 
 
+@pytest.mark.alone
 def test_events_come_as_they_happen_and_end_with_the_daemon(served):
     hold, start, _ = served
     serving = start()

@@ -13,14 +13,14 @@ import tempfile
 
 import pytest
 
-from hold import RUN_SECONDS_MAX, descriptor, environment, write_descriptors
+from hold import IS_ROOT, RUN_SECONDS_MAX, descriptor, environment, write_descriptors
 from log_program import LogProgram
 
 # A user that runs nothing else, and a group that owns nothing else.
 USER = 61_235
 GROUP = 61_237
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+pytestmark = pytest.mark.skipif(not IS_ROOT, reason="needs root, to become another user")
 
 
 @pytest.fixture

@@ -2,8 +2,6 @@
 
 import json
 import pathlib
-import re
-import socket
 import typing
 
 import pytest
@@ -17,8 +15,10 @@ from kafka.protocol.old.produce import ProduceRequest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from hold import until
+from kafka_requests import ask_broker, error_codes
+from spoiled_bucket import STORE
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from test_named_streams import STORE, machines, sealed, send, troubles
+from stream_steps import machines, sealed, send, troubles
 
 # For each changing route, a query and a body that a daemon with its namespace would take.
 CALLS = {
@@ -42,18 +42,6 @@ CALLS = {
 
 # These requests change nothing that is stored: they read, they log in, or they concern the members of a group, which go on without their file.
 HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 23, 32, 36, 60}
-
-
-def ask_broker(request: typing.Any) -> typing.Any:
-    with socket.create_connection(("127.0.0.1", 9092), 20) as connection, connection.makefile("rb") as answers:
-        request.with_header()
-        connection.sendall(request.encode(header=True, framed=True))
-        response = request.header.get_response_class().decode(answers.read(int.from_bytes(answers.read(4)))[4:])
-        return response.to_object() if hasattr(response, "to_object") else response.to_dict()
-
-
-def error_codes(answer: object) -> list[int]:
-    return [int(code) for code in re.findall(r'"error_code": (-?\d+)', json.dumps(answer))]
 
 
 def offered_keys() -> set[int]:

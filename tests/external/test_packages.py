@@ -68,9 +68,9 @@ def test_the_program_that_git_installs_runs(target, place):
 
 
 def test_the_readmes_commands_work_in_a_fresh_clone(place: pathlib.Path) -> None:
-    """The third one is the command that runs these tests."""
+    """CI runs the test command in a fresh clone, so this leaves it out."""
     demo, tests, install = re.findall(r"^(cargo [^#\n]*?) *(?:#|$)", (ROOT / "README.md").read_text(), re.MULTILINE)
-    assert f"exec {tests} " in (ROOT / ".ci/run").read_text()
+    assert f"\n{tests}\n" in (ROOT / ".ci/run").read_text()
     subprocess.run(["git", "clone", "--quiet", ROOT, place / "clone"], check=True)
     assert "appended 3 records to clicks" in cargo(place / "target", place / "clone", *demo.split()[1:])
     cargo(place / "target", place / "clone", *install.split()[1:], "--root", str(place))

@@ -1,29 +1,18 @@
 """Tests that the packaged files for other programs match the program: the metrics in alerts and panels, and
 the table of what to do."""
 
-import functools
 import json
-import pathlib
 import re
 
 import pytest
-import yaml
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
+from alert_rules import ROOT, alerts
 from hold import Hold, until
 from served_log import ServedLog
-from test_operators import Operator
-from test_serve import Serving
-
-ROOT = pathlib.Path(__file__).parents[2]
-
-
-@functools.cache
-def alerts():
-    [group] = yaml.safe_load((ROOT / "packaging/prometheus/alerts.yaml").read_text(encoding="utf-8"))["groups"]
-    return group["rules"]
+from serving import Operator, Serving
 
 
 def dashboard():

@@ -3,27 +3,19 @@
 import json
 import pathlib
 import re
-import shutil
 import signal
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
+from chunks_page import browser, opened
 from hold import Hold, descriptor, until, write_descriptors
-from test_serve import Serving
+from serving import Serving
 
-# Without these options, the browser contacts hosts of its maker.
-ALONE = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+__all__ = ["browser"]
+
 MARKUP = "<script>document.title='taken'</script>"
-
-
-@pytest.fixture(scope="module")
-def browser():
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
-        yield browser
-        browser.close()
 
 
 @pytest.fixture
@@ -46,16 +38,6 @@ def story(binary, place):
 
     yield hold, start, files
     assert started[-1].stop().code == 0
-
-
-def opened(browser, serving, **options):
-    page = browser.new_page(**options)
-    page.faults = []
-    page.on("pageerror", lambda error: page.faults.append(str(error)))
-    page.on("request", lambda request: request.url.startswith(serving.told["http"]) or page.faults.append(request.url))
-    page.goto(serving.told["http"])
-    expect(page.locator("#connection")).to_have_text("live")
-    return page
 
 
 def test_a_worker_shows_its_fleet(browser, binary, place):

@@ -2,60 +2,23 @@
 
 import json
 import os
-import shutil
 import signal
-import typing
-from collections.abc import Iterator
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Page, expect
 
-from hold import until
 from manual import Example, run
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from test_named_streams import sealed, send
-from test_page import ALONE
+from stream_steps import sealed, send
+from streams_page import MARKUP, PAGE, isolated_browser, opened, row_with  # noqa: F401 - a fixture
 
-PAGE = "http://127.0.0.1:9700/"
-MARKUP = "<img src=x onerror=document.title='taken'>`x`"
 NOT_IN_USE = ("#blocks", "#disks", "#traffic", "#cache", "#fleet", "#log", "#tables", "#jobs", "#troubles")
-
-
-@pytest.fixture
-def browser(idle: Daemon) -> Iterator[Browser]:
-    """Gives a browser in the daemon's network."""
-    expect.set_options(timeout=30_000)
-    with sync_playwright() as playwright:
-        started = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
-        yield started
-        faults = [str(error) for context in started.contexts for page in context.pages for error in page.page_errors()]
-        started.close()
-    assert faults == []
-
-
-def opened(browser: Browser, address: str = "", **options: typing.Any) -> Page:
-    page = browser.new_page(**options)
-    page.goto(PAGE + address)
-    return page
 
 
 def snippet(page: Page, section: str, tool: str) -> str:
     page.locator(section).get_by_role("button", name=tool, exact=True).click()
     return page.locator(f"{section} pre").inner_text() + "\n"
-
-
-def row_of(page: Page, section: str, number: int = 0) -> dict[str, str]:
-    """Returns the cells of a row by their headings."""
-    cells = page.locator(f"{section} tbody tr").nth(number).locator("td")
-    return dict(cells.evaluate_all("cells => cells.map(cell => [cell.dataset.heading, cell.textContent])"))
-
-
-def row_with(page: Page, section: str, cells: dict[str, str]) -> dict[str, str]:
-    """Waits until the first row has these cells, and returns it. Each part of the page has a request of its own, so
-    one part may show a change seconds before another."""
-    until(lambda: cells.items() <= row_of(page, section).items(), f"{section} shows {cells}")
-    return row_of(page, section)
 
 
 def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Daemon, browser: Browser) -> None:

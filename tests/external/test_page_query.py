@@ -7,9 +7,9 @@ import pathlib
 from playwright.sync_api import Browser, Page, expect
 
 from hold import until
+from query_client import ENDLESS, engines
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from test_page_of_streams import MARKUP, browser, opened, row_with  # noqa: F401 - a fixture
-from test_query import ENDLESS, engines
+from streams_page import MARKUP, isolated_browser, opened, row_with  # noqa: F401 - a fixture
 
 SLY = ["=1+1", "@SUM(A1)", "-2+3", "it's", MARKUP]
 
@@ -19,7 +19,7 @@ def run(page: Page, sql: str) -> None:
     page.keyboard.press("Control+Enter")
 
 
-def test_the_box_runs_filters_plots_downloads_and_cancels(idle: Daemon, browser: Browser) -> None:  # noqa: F811
+def test_the_box_runs_filters_plots_downloads_and_cancels(idle: Daemon, browser: Browser) -> None:
     idle.serve("--query-time", "10m")
     orders = [
         {"n": -n, "note": SLY[n % 5], "customer": {"city": "Oslo" if n % 300 else "Pune"}, "at": f"2026-01-{n % 9 + 1:02}T00:00:00Z"} for n in range(1, 1504)
@@ -69,7 +69,7 @@ def test_the_box_runs_filters_plots_downloads_and_cancels(idle: Daemon, browser:
     until(lambda: 'loghold_queries_total{outcome="left"} 0' not in idle.open("/metrics").read().decode(), "the query is ended")
 
 
-def test_the_plot_of_the_last_hour_survives_a_restart(idle: Daemon, browser: Browser) -> None:  # noqa: F811
+def test_the_plot_of_the_last_hour_survives_a_restart(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     idle.post("orders", b"{}\n" * 40)
     idle.kill()

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from hold import until
+from own_network import network  # noqa: F401 - a fixture
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_catalog import network  # noqa: F401 - a fixture
 
 TEN = [{"n": n} for n in range(10)]
 
@@ -33,7 +33,7 @@ def test_a_sealer_whose_writes_fail_is_told_until_they_succeed_and_an_idle_one_a
     assert bucket.asked("manifests") - before < 9, "it asks the store after each append"
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 def test_a_silent_store_is_told_and_delays_neither_a_reload_nor_a_stop(stream: Streaming) -> None:
     bucket = stream.in_bucket(records=10)
     stream.seal_here()
@@ -180,7 +180,7 @@ def test_a_reload_refuses_a_plan_that_does_not_fit_its_store(stream: Streaming) 
     assert not stream.has("d.t") and not stream.has("e.t")
 
 
-@pytest.mark.waits
+@pytest.mark.alone
 def test_a_load_fails_soon_if_the_store_has_been_silent_since_the_start(stream: Streaming) -> None:
     stream.in_bucket().mode = "silent"
     stream.serve()

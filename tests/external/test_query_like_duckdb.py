@@ -8,9 +8,9 @@ from typing import Any
 
 import pyarrow
 
+from query_client import ARROW, ask, rows
 from stream_daemon import idle_daemon  # noqa: F401 - a fixture
-from test_query import ARROW, ask, rows
-from test_stream_tables import AT_ONCE, NEVER, Streams, streams  # noqa: F401 - a fixture
+from stream_engines import AT_ONCE, NEVER, Streams, connected_streams  # noqa: F401 - a fixture
 
 QUERIES = """
 SELECT * EXCLUDE (items, tags) FROM orders
@@ -126,7 +126,7 @@ def rows_in(table: pyarrow.Table, sql: str) -> list[str]:
     return found if is_in_order else sorted(found)
 
 
-def differences(streams: Streams, dice: random.Random, count: int) -> list[str]:  # noqa: F811
+def differences(streams: Streams, dice: random.Random, count: int) -> list[str]:
     found = []
     for query in QUERIES:
         day = datetime.date(2025, 11, 20) + datetime.timedelta(dice.randrange(100))
@@ -141,7 +141,7 @@ def differences(streams: Streams, dice: random.Random, count: int) -> list[str]:
     return found
 
 
-def test_everyday_sql_gives_the_rows_of_duckdb_after_widenings_pins_and_erasures(streams: Streams, dice: random.Random) -> None:  # noqa: F811
+def test_everyday_sql_gives_the_rows_of_duckdb_after_widenings_pins_and_erasures(streams: Streams, dice: random.Random) -> None:
     streams.restart(AT_ONCE)
     streams.connect("DuckDB")
     streams.send("cities", [json.dumps({"Name": name, "country": country}).encode() for name, country in CITIES.items()])
@@ -168,7 +168,7 @@ def test_everyday_sql_gives_the_rows_of_duckdb_after_widenings_pins_and_erasures
     assert described == [tuple(row.values())[:2] for row in streams.ask("DuckDB", "arrow", "", "DESCRIBE FROM orders").to_pylist()]
 
 
-def test_all_engines_read_a_widened_struct_a_key_null_and_pins_without_values(streams: Streams) -> None:  # noqa: F811
+def test_all_engines_read_a_widened_struct_a_key_null_and_pins_without_values(streams: Streams) -> None:
     engines = ["DuckDB", "PyIceberg", "Polars", "ClickHouse", "DataFusion", "Loghold"]
     streams.restart(AT_ONCE)
     streams.connect(*engines)

@@ -12,8 +12,8 @@ from cloudevents.core.v1.event import CloudEvent
 from confluent_kafka import Producer
 
 from hold import until
+from query_client import rows
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
-from test_query import rows
 
 BATCH = json.dumps({"sentAt": "now", "batch": [{"event": "view", "n": n} for n in range(3)]}, indent=1).encode()
 

@@ -18,63 +18,14 @@ from file_systems import FLUSH_NOTHING, loop_file_system, run
 from hold import Hold, environment, number_of, until
 from log_program import LogProgram
 from machines import some_machines
-from servers import free_port, is_answering
-from test_operators import Operator
-from test_serve import Serving
+from nats_cluster import Cluster, last_of, records_of
+from servers import is_answering
+from serving import Operator, Serving
 
 # An election takes up to nine seconds, and longer on a busy machine.
 ELECTION_SECONDS = 90
 RECORDS = number_of("LOGHOLD_RELAY_RECORDS", 3_000)
 RECORDS_SECONDS = 90 + RECORDS // 100
-
-
-class Cluster:
-    """One or three servers, each with a directory of its own. If there are machines, each server has one of
-    those too."""
-
-    def __init__(self, place, count=3, interval="always", stores=None, hosts=None):
-        self.place, self.count, self.interval, self.hosts = place, count, interval, hosts
-        self.stores = stores or [place / f"nats-{at}" for at in range(count)]
-        self.addresses = [hosts.add(f"nats{at}") if hosts else "127.0.0.1" for at in range(count)]
-        self.ports = [[free_port() for _ in range(3)] for _ in range(count)]
-        self.servers = [None] * count
-        for at in range(count):
-            self.start(at)
-
-    def start(self, at):
-        (client, monitor, route), address = self.ports[at], self.addresses[at]
-        others = ", ".join(f'"nats://{other}:{ports[2]}"' for other, ports in zip(self.addresses, self.ports, strict=True))
-        routes = "" if self.count == 1 else f'cluster {{ name: trial, listen: "{address}:{route}", routes: [{others}] }}'
-        config = self.place / f"nats-{at}.conf"
-        config.write_text(
-            f'server_name: s{at}\nlisten: "{address}:{client}"\nhttp: "{address}:{monitor}"\n'
-            f'jetstream {{ store_dir: "{self.stores[at]}", sync_interval: {self.interval} }}\n{routes}\n'
-        )
-        before = self.hosts.before(f"nats{at}") if self.hosts else []
-        words = [*before, "nats-server", "-c", str(config), "-l", str(self.place / f"nats-{at}.log")]
-        self.servers[at] = subprocess.Popen(words, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        until(lambda: is_answering(client, address), "a server answers")
-
-    def kill(self, at):
-        self.servers[at].kill()
-        self.servers[at].wait()
-
-    def leader(self):
-        """Returns the server that leads the stream, according to the logs."""
-        led = [([], 0)]
-        for at in range(self.count):
-            lines = (self.place / f"nats-{at}.log").read_text().splitlines()
-            # Each line has the date and time after the process.
-            led += [(line.split()[1:3], at) for line in lines if "new stream leader for" in line]
-        return max(led)[1]
-
-    def words(self):
-        places = zip(self.addresses, self.ports, strict=True)
-        return [word for at, (client, monitor, _) in places for word in ("--nats", f"nats://{at}:{client}", "--monitor", f"{at}:{monitor}")]
-
-    def close(self):
-        for at in range(self.count):
-            self.kill(at)
 
 
 @pytest.fixture
@@ -100,15 +51,6 @@ def machines(binary, place):
         each.kill()
 
 
-def last_of(hold, log):
-    rows = hold.run("log", "--log", str(log), "ls", "-o", "json", code=None)
-    return (rows.json().get("last") or 0) if rows.code == 0 else 0
-
-
-def records_of(hold, log):
-    return hold.run("log", "--log", str(log), "read", "1..", "-o", "raw").stdout
-
-
 @pytest.fixture
 def hosts():
     made = some_machines()
@@ -116,6 +58,7 @@ def hosts():
     made.close()
 
 
+@pytest.mark.alone
 def test_no_record_is_lost_while_servers_die_and_appends_do_not_wait(hosts, cluster, machines, place):
     servers, (hold, start) = cluster(3, "always", None, hosts), machines
     front, copy = place / "front", place / "copy"

@@ -11,7 +11,7 @@ import pytest
 
 from hold import Hold
 from log_program import LogProgram
-from test_leases import python
+from scripts import python
 
 PLAN = """
 dataset = "changing"

@@ -15,36 +15,12 @@ import urllib.error
 import urllib.request
 
 import botocore.exceptions
-import pyarrow
-import pyarrow.parquet
 import pytest
 
 from engines import Engines, client
 from hold import Hold, descriptor, environment, until, write_descriptors
 from log_program import LogProgram
-
-ROWS = 40_000
-
-
-class Serving:
-    """A daemon in the background."""
-
-    def __init__(self, hold, server, *words):
-        hold.environment |= server.variables() if server else {}
-        port = () if "--s3" in words else ("--s3", "0")
-        self.running = hold.start("serve", *port, "-o", "json", *words)
-        text = ""
-        for line in self.running.process.stdout:
-            text += line
-            if line == "}\n":
-                break
-        assert text, self.running.ended()
-        self.told = json.loads(text)
-        self.address = (self.told["s3"] or "").removeprefix("http://")
-
-    def stop(self):
-        self.running.signal(signal.SIGTERM)
-        return self.running.ended()
+from serving import PLAN, Serving, write_rows
 
 
 @pytest.fixture
@@ -59,16 +35,6 @@ def serve(binary, place):
     yield start
     for serving in started:
         assert serving.stop().code == 0
-
-
-def write_rows(path, first, rows=ROWS):
-    """Writes a file with several row groups and columns that do not compress, so that readers request only
-    parts."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    numbers = range(first, first + rows)
-    table = pyarrow.table({"n": list(numbers), "text": [f"{n * 2654435761 % 2**32:032x}" for n in numbers]})
-    pyarrow.parquet.write_table(table, path, row_group_size=rows // 4)
-    return rows, sum(numbers)
 
 
 def test_engines_read_a_bucket_through_it_and_again_when_the_bucket_is_away(moto, serve, place):
@@ -183,6 +149,7 @@ def test_rclone_copies_what_is_served(serve, place):
     assert subprocess.run(["diff", "-r", place / "files", place / "copy"], check=False).returncode == 0
 
 
+@pytest.mark.alone
 def test_a_client_that_hardly_reads_holds_up_no_stop(serve, place):
     (place / "files").mkdir()
     with open(place / "files/large", "wb") as large:
@@ -420,19 +387,6 @@ def test_what_was_asked_for_is_fetched_after_the_daemon_was_killed(binary, origi
     serve(None, "--allow-private")
     until(lambda: set(hold.ready()) == {chunks[1]["id"], chunks[2]["id"]}, "both that are wanted come")
     assert chunks[0]["id"] not in hold.chunks()
-
-
-PLAN = """
-dataset = "trial"
-store = "file://{store}"
-numbering = "one-per-block"
-finality = {{ lag = 0 }}
-[cut]
-records = 500
-[[table]]
-file = "records.parquet"
-columns = [{{ name = "n", type = "i64" }}]
-"""
 
 
 def test_records_are_there_as_soon_as_they_are_appended_and_each_once_while_they_are_sealed(binary, serve, place):

@@ -19,13 +19,11 @@ import pyarrow.fs
 import pyarrow.parquet
 import pytest
 
+from chunks_page import browser, opened
 from engines import client
 from hold import Hold, until
-from servers import REGION
-from test_conditions import expect
-from test_operators import Operator
-from test_page import browser, opened
-from test_serve import Serving
+from servers import ACCESS_KEY, REGION, SECRET_KEY
+from serving import Operator, Serving, expect
 
 __all__ = ["browser"]
 
@@ -82,13 +80,14 @@ class Bucket:
 
 
 @pytest.fixture
-def bucket(moto):
-    bucket = Bucket(moto.endpoint)
+def bucket(request):
+    """Proxies the S3 server that the test uses."""
+    bucket = Bucket(request.getfixturevalue("minio" if "minio" in request.fixturenames else "moto").endpoint)
     yield bucket
     bucket.close()
 
 
-VARIABLES = {"AWS_ALLOW_HTTP": "true", "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_REGION": REGION}
+VARIABLES = {"AWS_ALLOW_HTTP": "true", "AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY, "AWS_REGION": REGION}
 
 
 @pytest.fixture
@@ -170,12 +169,12 @@ def test_odd_keys_hide_no_others(moto, serve, place, bucket):
 
 
 @pytest.mark.prove(part="large cases")
-def test_a_list_costs_as_many_requests_as_it_has_pages(moto, serve, place, bucket):
+def test_a_list_costs_as_many_requests_as_it_has_pages(minio, serve, place, bucket):
     folder = place / "files/folder"
     folder.mkdir(parents=True)
     for number in range(2_500):
         (folder / f"{number:05}").write_bytes(b"")
-    moto.upload("many", place / "files")
+    minio.upload("many", place / "files")
     serving = serve("--bucket", "many")
     until(lambda: bucket.count(part="list-type=2") == 1, "the bucket is asked at the start")
     for options in ({}, {"Delimiter": "/"}):
@@ -253,14 +252,14 @@ def test_conditions_and_ranges_are_those_of_s3(moto, serve, place, bucket):
 
 
 @pytest.mark.parametrize("tag", ["", '""'])
-def test_an_empty_tag_tells_no_versions_apart(moto, serve, place, bucket, tag):
+def test_an_empty_tag_tells_no_versions_apart(minio, serve, place, bucket, tag, dice):
     name, bucket.tag = f"untagged{len(tag)}", tag
     (place / "files").mkdir()
     address = serve("--bucket", name).address
     # The object is replaced with the same size, and then grows beyond all ranges that it had.
-    for content in (b"first", b"other", os.urandom(100_000), os.urandom(5 << 20)):
+    for content in (b"first", b"other", dice.randbytes(100_000), dice.randbytes(5 << 20)):
         (place / "files/a").write_bytes(content)
-        moto.upload(name, place / "files")
+        minio.upload(name, place / "files")
         last, before = len(content) - 2, bucket.count(part=f"/{name}/a")
         assert answer(address, f"/{name}/a", Range=f"bytes={last}-")[2] == content[last:]
         assert answer(address, f"/{name}/a")[2] == content
@@ -271,7 +270,7 @@ def test_an_empty_tag_tells_no_versions_apart(moto, serve, place, bucket, tag):
     files = pyarrow.fs.S3FileSystem(endpoint_override=address, scheme="http", region=REGION, anonymous=True)
     for ids in (range(50_000), range(50_000, 100_000)):
         write_ids(place / "files/a", ids)
-        moto.upload(name, place / "files")
+        minio.upload(name, place / "files")
         assert pyarrow.parquet.read_table(f"{name}/a", filesystem=files)["id"].to_pylist() == list(ids)
 
 
@@ -300,7 +299,7 @@ def test_an_outage_is_survived_over_a_restart_and_can_be_seen(binary, moto, serv
     assert rows(serve(*words).address) == 1_000, "after a restart"
 
 
-@pytest.mark.prove(part="timers")
+@pytest.mark.prove(part="wall times")
 def test_a_silent_bucket_ends_a_request_and_a_slow_one_is_not_away(moto, serve, place, bucket):
     (place / "files/csv").mkdir(parents=True)
     (place / "files/csv/a").write_bytes(b"a")
@@ -317,10 +316,10 @@ def test_a_silent_bucket_ends_a_request_and_a_slow_one_is_not_away(moto, serve, 
 
 
 @pytest.mark.prove(part="timers")
-def test_small_files_cost_one_request_each(moto, serve, place, bucket):
+def test_small_files_cost_one_request_each(minio, serve, place, bucket):
     for number in range(20):
         write_ids(place / f"files/{number}.parquet", range(number, 100))
-    moto.upload("small", place / "files")
+    minio.upload("small", place / "files")
     address = serve("--bucket", "small").address
     stored = client(address)
     keys = [each["Key"] for each in stored.list_objects_v2(Bucket="small")["Contents"]]

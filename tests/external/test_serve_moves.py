@@ -18,7 +18,7 @@ import pyarrow.parquet
 from engines import Engines
 from hold import Hold, environment, number_of, repetitions, until
 from servers import REGION
-from test_serve import Serving
+from serving import Serving
 
 SECONDS = number_of("LOGHOLD_MOVES_SECONDS", repetitions(6, 20))
 FILES, ROWS = 6, 30_000

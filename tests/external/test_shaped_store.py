@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 
 from engines import HTTPFS
+from fleet_plan import LOOKS, SIGNS
 from hold import Hold, Running, environment, until
+from nats_cluster import Cluster, last_of, records_of
+from own_network import network  # noqa: F401 - a fixture
+from scripts import DUCKDB, run
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_catalog import network  # noqa: F401 - a fixture
-from test_fleet import LOOKS, SIGNS
-from test_relay import Cluster, last_of, records_of
-from test_tables import DUCKDB, run
 
 # Each is a chunk. The third widens four columns, and the first has keys that are also the names of directories.
 RECORDS: list[dict[str, Any]] = [

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from hold import until
+from own_network import network  # noqa: F401 - a fixture
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_catalog import network  # noqa: F401 - a fixture
 
 
 def seal(stream: Streaming, rows: int, store: pathlib.Path) -> list[pathlib.Path]:
@@ -61,7 +61,7 @@ def test_a_follower_keeps_failing_while_it_tries_again(stream: Streaming) -> Non
     bucket = stream.in_bucket(records=5)
     stream.append(*({"n": n} for n in range(15)))
     stream.seal()
-    bucket.moto.put("bucket", f"{stream.place.name}/manifests/{2:020}.json", b"damaged")
+    bucket.minio.put("bucket", f"{stream.place.name}/manifests/{2:020}.json", b"damaged")
     stream.config.write_text(f'[[apply]]\nfrom = "s3://bucket/{stream.place.name}"\n')
     stream.serve_alone("--allow-private")
     stream.expect("job_failing")

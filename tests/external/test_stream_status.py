@@ -9,9 +9,10 @@ import pytest
 
 from hold import until
 from servers import Moto
+from spoiled_bucket import STORE
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
+from stream_steps import machines, sealed, send
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_named_streams import STORE, machines, sealed, send
 
 
 def newest(daemon: Daemon, stream: str, limit: int) -> list[dict[str, typing.Any]]:
@@ -19,30 +20,6 @@ def newest(daemon: Daemon, stream: str, limit: int) -> list[dict[str, typing.Any
     answer = daemon.ask(f"/v1/streams/{stream}/rows?limit={limit}")
     rows = (zip(answer["columns"], row, strict=True) for row in answer["rows"])
     return [{name: cell for name, cell in row if cell is not None and name != "_appended_at"} for row in rows]
-
-
-def test_status_and_metrics_show_the_streams_and_no_hold(daemon: Daemon) -> None:
-    assert "none yet" in daemon.run("status").stdout
-    daemon.post("orders", b'[{"n":1},{"n":2},{"n":"three"}]')
-    daemon.ask("/v1/streams/orders/records?consumer=billing")
-    assert daemon.ask("/v1/streams/orders")["misfits"] == 1
-    for way in ([], ["--server", "9700"], ["--data-dir", daemon.place / "data"]):
-        text = daemon.run("status", *way).stdout
-        assert "streams  1, with 3 rows\n" in text and "█" in text and "billing is 3 records behind" in text and "chunks" not in text
-        [row] = daemon.run("status", "-o", "json", *way).json()["streams"]
-        assert (row["rows"], sum(row["last_hour"]), row["misfits"], row["consumer_count"]) == (3, 3, 1, 1)
-    metrics = daemon.metrics()
-    assert [metrics[f"loghold_stream_{name}", "orders"] for name in ("rows", "records_total")] == [3, 3]
-    assert metrics["loghold_stream_consumer_lag", "orders", "billing"] == 3 and metrics["loghold_log_disk_free_bytes",] > 0
-    daemon.run("stream", "rm-consumer", "orders", "billing")
-    assert "billing" not in daemon.run("status").stdout
-    assert "no consumer billing" in daemon.run("stream", "rm-consumer", "orders", "billing", code=3).stderr
-
-
-def test_a_new_stream_never_says_that_its_first_record_is_sealed(daemon: Daemon) -> None:
-    for number in range(40):
-        send(daemon, f"s{number}", 1)
-        assert [row["unsealed"] for row in daemon.ask("/v1/streams")["streams"] if row["name"] == f"s{number}"] == [1]
 
 
 @pytest.mark.waits
@@ -59,11 +36,6 @@ def test_a_lost_log_is_one_condition_and_a_stuck_consumer_is_named_in_its_advice
 
     until(lambda: "`loghold stream rm-consumer orders mailer`" in "".join(advice("orders")), "the consumer is named")
     until(lambda: ["--take-over" in one for one in advice("lost")] == [True], "the lost log is the only condition of its stream")
-
-
-def test_a_long_name_keeps_the_status_narrow_and_a_pin_says_that_its_stream_is_empty(daemon: Daemon) -> None:
-    assert "no record yet" in daemon.run("stream", "pin", "a" * 120 + "z", "n", "text").stderr
-    assert f"\n{'a' * 16}…{'a' * 14}z " in daemon.run("status").stdout
 
 
 @pytest.mark.waits

@@ -7,60 +7,20 @@ import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 import urllib.error
 import urllib.request
 
 import pytest
 
-from engines import HTTPFS
 from hold import environment, until
+from own_network import network  # noqa: F401 - a fixture
+from scripts import CLICKHOUSE, DUCKDB, run
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_catalog import CHDB, network  # noqa: F401 - a fixture
 
-DUCKDB = """
-import duckdb
-connection = duckdb.connect(config={"allow_unsigned_extensions": "true"})
-for name in ("httpfs", "avro", "iceberg"):
-    folder = __import__(f"duckdb_extension_{name}").__path__[0]
-    connection.execute(f"LOAD '{folder}/extensions/v{duckdb.__version__}/{name}.duckdb_extension'")
-connection.execute(f"ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT 'http://{ADDRESS}', AUTHORIZATION_TYPE 'none')")
-def sql(query):
-    return connection.execute(query).fetchall()
-"""
 PYICEBERG = """
 from pyiceberg.catalog import load_catalog
 catalog = load_catalog("lh", type="rest", uri=f"http://{ADDRESS}")
 """
-CLICKHOUSE = """
-from chdb.session import Session
-session = Session()
-session.query("SET allow_database_iceberg = 1")
-session.query(f"CREATE DATABASE lh ENGINE = DataLakeCatalog('http://{ADDRESS}/v1', 'local', 'local') SETTINGS catalog_type = 'rest', warehouse = 'loghold'")
-def sql(query):
-    return json.loads(str(session.query(query, "JSONCompact")))["data"]
-"""
-COMMON = """
-import datetime, json, time, urllib.request
-def append(*records):
-    body = "\\n".join(map(json.dumps, records)).encode()
-    urllib.request.urlopen(urllib.request.Request(f"http://{HTTP}/v1/log/records", body, {"Content-Type": "application/x-ndjson"})).read()
-def fails(work):
-    try:
-        found = work()
-    except Exception:
-        return
-    raise AssertionError(f"it has not failed, but given {found}")
-"""
-
-
-def run(stream: Streaming, engine: str, program: str) -> None:
-    """Runs a program with an engine in a process of its own. It asserts what it needs to."""
-    head = f"ADDRESS, HTTP = {stream.serving.address!r}, {stream.operator.address!r}"
-    variables = environment(TZ="UTC", AWS_EC2_METADATA_DISABLED="true", PYTHONPATH=str(CHDB if engine is CLICKHOUSE else HTTPFS))
-    words = [sys.executable, "-c", head + COMMON + engine + program]
-    done = subprocess.run(words, capture_output=True, text=True, env=variables, cwd=stream.place, timeout=180, check=False)
-    assert done.returncode == 0, done.stderr[-3000:]
 
 
 def test_duckdb_sees_a_table_before_its_first_record_each_record_at_once_and_no_false_past(stream: Streaming) -> None:

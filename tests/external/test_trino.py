@@ -14,10 +14,10 @@ from collections.abc import Iterator
 import pytest
 
 from hold import environment, number_of, until
+from own_network import network  # noqa: F401 - a fixture
 from servers import free_port
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from streaming import Streaming, streaming  # noqa: F401 - a fixture
-from test_catalog import network  # noqa: F401 - a fixture
 
 # How many appends are each followed by a query. The tests do not run without this number.
 ROUNDS = number_of("LOGHOLD_TRINO_ROUNDS", 0)

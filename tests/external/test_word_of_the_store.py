@@ -9,8 +9,7 @@ import pytest
 from hold import repetitions, until
 from spoiled_bucket import STORE, Fault, Spoiler, spoiled_bucket
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from test_named_streams import column, sealed, send, troubles
-from test_upkeep import AT_ONCE, SECRET, seal_each, show
+from stream_steps import AT_ONCE, SECRET, column, seal_each, sealed, send, show, troubles
 
 
 @pytest.fixture
