@@ -6,18 +6,18 @@ use crate::prove;
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  test [--quick] [--skip-external] [--no-install]
-        every gate, the linters first
-        --quick          without the tests that need other programs (nginx, Python, an S3 server), and without
-                         those that no change since their last pass can affect
-        --skip-external  without the tests that need other programs, if one of those is missing
-        --no-install     install nothing; say what is missing
+  test [--quick] [--skip-cargo-test] [--skip-external] [--no-install]
+        the full suite: linters, `cargo test`, the ignored Rust tests, and the external tests
+        --quick            only the Rust linters, `cargo test` and rustdoc
+        --skip-cargo-test  without `cargo test`, if it has just passed
+        --skip-external    without the external tests, if a program that they need is missing
+        --no-install       install nothing; say what is missing
   package
         build the program, a Debian package and a Python wheel into target/packages
   tidy  the rules of STYLE.md that a program can check
   prove [--short | --list | PART...]
-        what is too long for the gates: more seeds, steps, kills and power cuts, every bit; some hours
-        --short  only what the gates shorten or leave out, once
+        what is too long for the suite: more seeds, steps, kills and power cuts, every bit; some hours
+        --short  only what the suite shortens or leaves out, once
         --list   run nothing; print the parts and their times
         PART     only this one, such as \"power cuts\"
   bench NAME [ARGUMENT...]
@@ -44,8 +44,11 @@ pub(crate) enum Command {
 
 /// Options of `test`.
 #[derive(Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct TestOptions {
-    /// Skip the external tests.
+    /// Skip `cargo test`.
+    pub(crate) skips_cargo_test: bool,
+    /// Run no tests besides `cargo test`.
     pub(crate) is_quick: bool,
     /// Skip the external tests if the programs that they need are missing.
     pub(crate) may_skip_external: bool,
@@ -91,6 +94,7 @@ fn parse_test(flags: &[String]) -> Result<TestOptions, String> {
     for flag in flags {
         match flag.as_str() {
             "--quick" => options.is_quick = true,
+            "--skip-cargo-test" => options.skips_cargo_test = true,
             "--skip-external" => options.may_skip_external = true,
             "--no-install" => options.is_install_forbidden = true,
             other => return Err(format!("test does not know `{other}`")),
@@ -109,7 +113,7 @@ mod tests {
 
     #[test]
     fn flags_of_test_are_read_in_any_order() {
-        let expected = TestOptions { is_quick: true, may_skip_external: false, is_install_forbidden: true };
+        let expected = TestOptions { is_quick: true, is_install_forbidden: true, ..TestOptions::default() };
         assert_eq!(parse_text("test --no-install --quick"), Ok(Command::Test(expected)));
     }
 

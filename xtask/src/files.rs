@@ -1,7 +1,6 @@
 //! The files of the project as git sees them: tracked, and new ones that are not ignored.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -43,11 +42,6 @@ impl Tree {
         let owned = |(path, text): &(&str, &str)| ((*path).to_owned(), Some((*text).to_owned()));
         Tree { files: files.iter().map(owned).collect() }
     }
-}
-
-/// Returns a digest of each file of the project. Only the same build of this program is sure to get the same ones.
-pub(crate) fn digests(root: &Path) -> Result<BTreeMap<String, u64>, String> {
-    read_all(root, |bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(bytes))
 }
 
 /// Returns what `make` makes of the bytes of each file of the project.

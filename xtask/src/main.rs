@@ -6,7 +6,6 @@ use std::process::ExitCode;
 mod apt;
 mod args;
 mod bench;
-mod changes;
 mod engines;
 mod external;
 #[expect(

@@ -38,7 +38,7 @@ pub(crate) enum Gate {
     External,
     /// Programs that take minutes to build. The tests use them if micromamba can install them ready-made.
     Prebuilt,
-    /// The test runner for `prove`, which is built from source if necessary.
+    /// The test runner, which is built from source if necessary.
     Runner,
     /// Older releases of engines, for `prove`.
     OlderEngines,
@@ -180,12 +180,6 @@ const TABLE: &[Prerequisite] = &[
         gate: Gate::External,
         probe: Probe::Succeeds(&["kcat", "-V"]),
         install: Install::Debian(&["kcat"]),
-    },
-    Prerequisite {
-        what: "nginx",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["nginx", "-v"]),
-        install: Install::Debian(&["nginx"]),
     },
     Prerequisite {
         what: "java",
@@ -599,7 +593,6 @@ mod tests {
                 "openssl",
                 "ruby",
                 "kcat",
-                "nginx",
                 "java",
                 "Python 3 with venv",
                 "chromium",

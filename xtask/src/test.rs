@@ -6,19 +6,19 @@ use std::process::Command;
 use std::thread::ScopedJoinHandle;
 
 use crate::args::TestOptions;
-use crate::changes::Changes;
-use crate::external::Program;
+use crate::external::{self, Program};
 use crate::prerequisites::{Gate, Toolbox};
 use crate::report::Report;
-use crate::rust_tests::{self, EVERYTHING};
 use crate::steps::{Outcome, Steps};
-use crate::{tidy, tools};
+use crate::{rust_tests, tidy, tools};
 
 /// Runs the steps until one fails. The last lines printed are the summaries of the test runners.
 pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
+    if !options.is_quick && !options.may_skip_external {
+        external::ensure_network_isolation()?;
+    }
     let metadata = tools::metadata(root)?;
     let target = tools::target_directory(&metadata)?;
-    let changes = Changes::read(root, &target)?;
     let toolbox = Toolbox::new(root, &target);
     let mut steps = Steps::start();
     let without_external = lint_and_install(&mut steps, options, root, &toolbox)?;
@@ -26,31 +26,39 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
         steps.make("Python", || python(root, &toolbox))?;
         steps.make("JavaScript", || javascript(root, &toolbox))?;
     }
-    let program = steps.make("building the tests", || Program::build(root, &target))?;
-    let may_choose = options.is_quick && rust_tests::has_nextest(root, &toolbox);
-    let chosen = changes.packages(&metadata).filter(|_| may_choose);
-    if chosen.is_none() {
-        changes.forget()?;
+    if !options.skips_cargo_test {
+        cargo_step(&mut steps, root, "cargo test", &["test", "--quiet"])?;
     }
-    let mut reports = vec![steps.make("tests", || rust_tests::run(root, &toolbox, chosen.as_ref()))?];
-    changes.note_pass()?;
-    if chosen.is_some() {
-        let reason = "--quick, and they have passed with the same code".to_owned();
-        steps.run("tests of unchanged crates", || Ok(Outcome::LeftOut(reason)))?;
+    let mut reports = Vec::new();
+    if !options.is_quick {
+        toolbox.provide(Gate::Runner, !options.is_install_forbidden)?;
+        reports.push(steps.make("tests of the tools", || Report::of(rust_tests::of_tools(root, &toolbox)))?);
+        cargo_step(
+            &mut steps,
+            root,
+            "doctests of the tools",
+            &["test", "--quiet", "--workspace", "--doc", "tools/"],
+        )?;
+        reports.push(steps.make("ignored Rust tests", || Report::of(rust_tests::ignored(root, &toolbox)))?);
     }
     if let Some(reason) = without_external {
-        steps.make("doctests and documents", || documents(root))?;
+        steps.make("rustdoc", || rustdoc(root))?;
         steps.run("external tests", || Ok(Outcome::LeftOut(reason)))?;
     } else {
+        let program = Program::build(root, &target)?;
         reports.extend(external(&mut steps, root, &program, &toolbox)?);
+        reports
+            .push(steps.make("external tests that run alone", || Report::of(program.timed_tests(&toolbox)))?);
     }
     eprintln!("{}The steps:\n{}{}", Report::slowest_files(&reports), steps.times(), steps.summary());
-    eprintln!("The gates leave long repetitions, older engines and packages to `cargo xtask prove --short`.");
+    eprintln!(
+        "The suite leaves long repetitions, older engines and packages to `cargo xtask prove --short`."
+    );
     reports.iter().flat_map(Report::last_lines).for_each(|line| eprintln!("{line}"));
     Ok(())
 }
 
-/// Runs the external tests that wait beside those that work. After the former, the documents use the time that the
+/// Runs the external tests that wait beside those that work. After the former, rustdoc uses the time that the
 /// latter leave.
 fn external(
     steps: &mut Steps,
@@ -63,7 +71,7 @@ fn external(
             let mut steps = Steps::start();
             let waiting =
                 steps.make("external tests that wait", || Report::of(program.waiting_tests(toolbox)))?;
-            steps.make("doctests and documents", || documents(root))?;
+            steps.make("rustdoc", || rustdoc(root))?;
             Ok((steps, waiting))
         });
         let working =
@@ -94,9 +102,11 @@ fn lint_and_install(
             ["clippy", "--quiet", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"];
         cargo_step(steps, root, "clippy", &clippy)?;
         let Some(coming) = coming else { return Ok(Some("--quick".to_owned())) };
-        steps.make("waiting for the installation", || match joined(coming) {
-            Err(reason) if options.may_skip_external => Ok(Some(reason)),
-            provided => provided.map(|()| None),
+        steps.make("waiting for the installation", || {
+            match joined(coming).and_then(|()| external::ensure_network_isolation()) {
+                Err(reason) if options.may_skip_external => Ok(Some(reason)),
+                provided => provided.map(|()| None),
+            }
         })
     })
 }
@@ -105,22 +115,12 @@ fn joined<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, Strin
     thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
 }
 
-/// Runs the examples in the comments, and builds the pages of the crates. Both give way to tests beside them.
-fn documents(root: &Path) -> Result<(), String> {
-    let cargo = || {
-        let mut command = tools::command("nice");
-        command.current_dir(root).args(["-n", "19"]).arg(tools::cargo(root).get_program());
-        command
-    };
-    // Only a failure is shown, because the lines of other tests may come meanwhile.
-    let mut doctests = cargo();
-    doctests.args(["test", "--quiet", "--doc"]).args(EVERYTHING);
-    let mut printed = Vec::new();
-    let ended = tools::run_and_read(doctests, |line| printed.push(line.to_owned()));
-    ended.map_err(|reason| format!("{}\n{reason}", printed.join("\n")))?;
+/// Builds the API documentation at the lowest priority, because tests may run beside it.
+fn rustdoc(root: &Path) -> Result<(), String> {
+    let mut command = tools::command("nice");
+    command.current_dir(root).args(["-n", "19"]).arg(tools::cargo(root).get_program());
     // With the examples, cargo selects the features that it selected for clippy, and need not check the dependencies
     // again.
-    let mut command = cargo();
     command.args([
         "doc",
         "--quiet",

@@ -2,6 +2,7 @@
 //! engines and the builds of packages. Most tests are those of the gates, and environment variables set their counts.
 
 use std::fmt::Write;
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
 use strsim::levenshtein;
@@ -15,13 +16,16 @@ use crate::{rust_tests, tools};
 mod parts;
 
 pub(crate) use parts::Part;
-use parts::{LONG, SHORT, Tests};
+use parts::{LONG, ONLINE, SHORT, Tests};
 
 /// The packages whose public items are released.
 const RELEASED: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"];
 
 /// With this variable, tests take the whole of their `repetitions`.
 const WHOLE: (&str, &str) = ("LOGHOLD_PROVE", "1");
+
+/// Repeats the run that printed this value. By default, each run draws a new seed.
+const SEED: &str = "LOGHOLD_PROVE_SEED";
 
 /// Returns all parts, in the order in which they run.
 fn all() -> impl Iterator<Item = &'static Part> + Clone {
@@ -84,6 +88,11 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
     let toolbox = Toolbox::new(root, &target);
     let mut steps = Steps::start();
     eprintln!("this takes about {} minutes", parts.iter().map(|part| part.minutes).sum::<u32>());
+    let seed = std::env::var(SEED).unwrap_or_else(|_| (RandomState::new().hash_one(()) >> 32).to_string());
+    eprintln!("{SEED}={seed}");
+    if parts.iter().any(|part| part.gate() == Some(Gate::External)) {
+        external::ensure_network_isolation()?;
+    }
     let program = steps.make("prerequisites", || {
         toolbox.provide_prebuilt(true);
         for part in parts.iter().filter(|part| !part.is_refused()) {
@@ -94,14 +103,14 @@ pub(crate) fn run(parts: &[&Part], root: &Path) -> Result<(), String> {
     })?;
     let mut failed = Vec::new();
     for part in parts {
-        if let Err(reason) = steps.run(part.name, || part.run(root, program.as_ref(), &toolbox)) {
+        if let Err(reason) = steps.run(part.name, || part.run(root, program.as_ref(), &toolbox, &seed)) {
             eprintln!("{reason}");
             failed.push(part.name);
         }
     }
     eprint!("{}", steps.times());
     if !failed.is_empty() {
-        return Err(format!("FAILED: {}", failed.join(", ")));
+        return Err(format!("FAILED with {SEED}={seed}: {}", failed.join(", ")));
     }
     eprintln!("{}", steps.summary());
     Ok(())
@@ -112,9 +121,11 @@ impl Part {
     fn gate(&self) -> Option<Gate> {
         match self.tests {
             Tests::Rust(_) | Tests::Hold(_) => Some(Gate::Runner),
-            Tests::Marked | Tests::Repeating | Tests::External(_) | Tests::Mounting(_) => {
-                Some(Gate::External)
-            }
+            Tests::Marked
+            | Tests::MarkedAlone
+            | Tests::Repeating
+            | Tests::External(_)
+            | Tests::Mounting(_) => Some(Gate::External),
             Tests::Interface(_) => None,
         }
     }
@@ -124,11 +135,21 @@ impl Part {
         matches!(self.tests, Tests::Mounting(_)) && !is_root()
     }
 
-    fn run(&self, root: &Path, program: Option<&Program>, toolbox: &Toolbox) -> Result<Outcome, String> {
-        let pytest = || program.map(|program| program.pytest(toolbox)).ok_or("the program was not built");
+    fn run(
+        &self,
+        root: &Path,
+        program: Option<&Program>,
+        toolbox: &Toolbox,
+        seed: &str,
+    ) -> Result<Outcome, String> {
+        let pytest = || match program {
+            Some(program) if ONLINE.contains(&self.name) => Ok(program.pytest_online(toolbox)),
+            Some(program) => Ok(program.pytest(toolbox)),
+            None => Err("the program was not built"),
+        };
         let nextest = |filter: &str| {
             let mut command = rust_tests::nextest(root, toolbox);
-            command.args(["--profile", "prove", "-E", filter]);
+            command.args(["--profile", "prove", "--run-ignored=all", "-E", filter]);
             command
         };
         let mut command;
@@ -142,16 +163,19 @@ impl Part {
                 command = nextest(&format!("package(data-manager) & ({filter})"));
                 command.args(["--test", "it", "--config", "profile.test.package.data-manager.opt-level=2"]);
             }
-            Tests::Marked => {
+            Tests::Marked | Tests::MarkedAlone => {
                 command = pytest()?;
-                command.args(external::WORKING).arg("-m").arg(format!("prove(part='{}')", self.name));
+                if self.tests == Tests::Marked {
+                    command.args(external::WORKING);
+                }
+                command.arg("-m").arg(format!("prove(part='{}')", self.name));
                 command.arg(EXTERNAL_DIRECTORY);
             }
             Tests::Repeating => {
                 command = pytest()?;
                 command
                     .args(external::WORKING)
-                    .args(["-m", "not prove"])
+                    .args(["-m", "not prove and not alone"])
                     .args(external::repeating_files(root));
             }
             Tests::External(tests) | Tests::Mounting(tests) => {
@@ -160,6 +184,7 @@ impl Part {
             }
         }
         command.envs(self.variables.iter().copied().chain([WHOLE]));
+        command.envs([SEED, "PROPTEST_RNG_SEED", "SHUTTLE_RANDOM_SEED"].map(|name| (name, seed)));
         // A container may forbid things even to root. pytest skips those tests.
         Ok(match Report::of(command)?.left_out.as_slice() {
             [] => Outcome::Done,
@@ -237,8 +262,11 @@ mod tests {
         let code = tree.texts().filter(|(path, _)| path.starts_with(EXTERNAL_DIRECTORY));
         let marks = code.flat_map(|(_, code)| code.split("mark.prove").skip(1));
         let mut named: Vec<_> = marks.map(|mark| mark.strip_prefix("(part=\"")?.split('"').next()).collect();
-        let mut marked: Vec<_> =
-            SHORT.iter().filter(|part| part.tests == Tests::Marked).map(|part| Some(part.name)).collect();
+        let mut marked: Vec<_> = SHORT
+            .iter()
+            .filter(|part| matches!(part.tests, Tests::Marked | Tests::MarkedAlone))
+            .map(|part| Some(part.name))
+            .collect();
         named.sort_unstable();
         named.dedup();
         marked.sort_unstable();

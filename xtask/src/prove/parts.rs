@@ -2,6 +2,12 @@
 
 use crate::prerequisites::Gate;
 
+const PACKAGES: &str = "packages";
+const FRESH_CLONE: &str = "the README in a fresh clone";
+
+/// The parts in which cargo downloads crates.
+pub(super) const ONLINE: [&str; 2] = [PACKAGES, FRESH_CLONE];
+
 /// Some tests, and the environment variables that make them run for longer.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Part {
@@ -22,6 +28,8 @@ pub(super) enum Tests {
     Hold(&'static str),
     /// The external tests with the mark `prove(part=…)` and the name of this part.
     Marked,
+    /// The same, one at a time, because they bound wall time.
+    MarkedAlone,
     /// The files of external tests that call `repetitions`, without their marked tests.
     Repeating,
     /// External tests: files with blanks between them, or a file, `::` and a test in it.
@@ -38,9 +46,7 @@ pub(super) const SHORT: &[Part] = &[
         name: "repetitions in Rust",
         minutes: 24,
         needs: &[],
-        tests: Tests::Rust(
-            "package(rtrans) | package(sealer) | binary(joint) | test(/^simulation::/) | (package(data-manager) & kind(lib))",
-        ),
+        tests: Tests::Rust("not ((package(data-manager) | package(=loghold)) & kind(test))"),
         variables: &[],
     },
     Part {
@@ -52,6 +58,7 @@ pub(super) const SHORT: &[Part] = &[
     },
     Part { name: "repetitions of faults", minutes: 10, needs: &[], tests: Tests::Repeating, variables: &[] },
     Part { name: "timers", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "wall times", minutes: 2, needs: &[], tests: Tests::MarkedAlone, variables: &[] },
     Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
@@ -61,7 +68,7 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Marked,
         variables: &[],
     },
-    Part { name: "packages", minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: PACKAGES, minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
 ];
 
 /// The parts with far larger counts, or with large programs. Their times are estimated from their counts. `x 4` in a
@@ -286,7 +293,7 @@ pub(super) const LONG: &[Part] = &[
         variables: &[("LOGHOLD_BUILT_STORES", "1")],
     },
     Part {
-        name: "the README in a fresh clone",
+        name: FRESH_CLONE,
         minutes: 20,
         needs: &[],
         tests: Tests::External("test_packages.py::test_the_readmes_commands_work_in_a_fresh_clone"),

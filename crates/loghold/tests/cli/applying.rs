@@ -106,7 +106,8 @@ fn only_chunks_of_the_range_are_wanted() {
 }
 
 #[test]
-fn a_chunk_is_here_within_a_second_after_it_was_sealed() {
+#[ignore = "bounds wall time"]
+fn wall_time_a_chunk_is_here_within_a_second_after_it_was_sealed() {
     let program = Program::new();
     let mut sealed = Sealed { program: &program, last: None };
     sealed.seal(0, 9, &[]);

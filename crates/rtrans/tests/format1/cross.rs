@@ -1,5 +1,5 @@
 //! Compares our code with a reader and a writer in Python that are written only from the document. Each side
-//! reads what the other one writes. Without Python, a message says that the tests are skipped.
+//! reads what the other one writes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,15 +16,12 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/external").join(name)
 }
 
-/// Runs a script and returns its output, or `None` if there is no Python.
-fn python(name: &str, arguments: &[&str]) -> Option<String> {
-    let run = Command::new("python3").arg(script(name)).args(arguments).output();
-    let Ok(run) = run else {
-        eprintln!("LEFT OUT: python3 is not there, so that {name} was not tried");
-        return None;
-    };
+/// Runs a script and returns its output.
+fn python(name: &str, arguments: &[&str]) -> String {
+    let run =
+        Command::new("python3").arg(script(name)).args(arguments).output().expect("Python is installed");
     assert!(run.status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&run.stderr));
-    Some(String::from_utf8(run.stdout).unwrap())
+    String::from_utf8(run.stdout).unwrap()
 }
 
 fn listed(records: impl IntoIterator<Item = (u64, Item)>) -> String {
@@ -88,6 +85,7 @@ fn write_random(place: &Path, parameters: &Parameters, seed: u64) -> Vec<Item> {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_independent_reader_finds_no_fault_with_what_we_write_in_any_geometry() {
     for (number, geometry) in GEOMETRIES.into_iter().enumerate() {
         // Our code reads entries of 40 bytes, but never writes them. They come from the original program.
@@ -110,7 +108,7 @@ fn an_independent_reader_finds_no_fault_with_what_we_write_in_any_geometry() {
                 .collect();
             let mut arguments: Vec<&str> = paths.iter().map(|path| path.to_str().unwrap()).collect();
             arguments.push("--verify");
-            let Some(said) = python("log1_reader.py", &arguments) else { return };
+            let said = python("log1_reader.py", &arguments);
             let lists = lists(&said);
             assert_eq!(lists.len(), written.len());
             for ((seed, list), items) in lists.into_iter().zip(written) {
@@ -121,6 +119,7 @@ fn an_independent_reader_finds_no_fault_with_what_we_write_in_any_geometry() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_independent_reader_finds_no_fault_with_what_we_write() {
     for seed in 0..12 {
         let mut dice = Dice(seed);
@@ -145,7 +144,7 @@ fn an_independent_reader_finds_no_fault_with_what_we_write() {
             items.extend(more);
         }
         let path = place.path().to_str().unwrap();
-        let Some(read) = python("log1_reader.py", &[path, "--verify"]) else { return };
+        let read = python("log1_reader.py", &[path, "--verify"]);
         assert_eq!(read, listed((1u64..).zip(items)), "seed {seed}: {parameters:?}");
     }
 }
@@ -157,9 +156,7 @@ fn check_foreign(layout: &str, geometry: usize, compress: usize, seeds: (u64, u6
     let path = place.path().to_str().unwrap();
     let (geometry, compress, count) = (geometry.to_string(), compress.to_string(), count.to_string());
     let seeds = format!("{}-{}", seeds.0, seeds.1);
-    let Some(said) = python("log1_writer.py", &[path, layout, &geometry, &compress, &seeds, &count]) else {
-        return;
-    };
+    let said = python("log1_writer.py", &[path, layout, &geometry, &compress, &seeds, &count]);
     let lists = lists(&said);
     assert!(!lists.is_empty());
     for (seed, wanted) in lists {
@@ -185,6 +182,7 @@ fn check_one(layout: &str, place: &Path, wanted: &str, what: &str) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn what_independent_writers_write_is_read_in_every_layout() {
     for (number, layout) in ["plain", "ruby", "untyped"].into_iter().enumerate() {
         for geometry in 0..5 {
@@ -197,6 +195,7 @@ fn what_independent_writers_write_is_read_in_every_layout() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn what_independent_writers_write_with_entries_of_36_and_of_40_bytes_is_read_in_any_geometry() {
     for layout in ["plain", "plain40", "ruby", "untyped"] {
         for (geometry, compress) in (0..5).flat_map(|geometry| [(geometry, 0), (geometry, 1)]) {

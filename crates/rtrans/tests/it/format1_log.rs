@@ -165,6 +165,7 @@ fn a_copy_of_a_damaged_log_lacks_the_damaged_record_and_says_so() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_log_of_the_original_program_is_copied_and_never_appended_to() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/external/log1_writer.py");
     for layout in ["ruby", "untyped"] {
@@ -173,10 +174,7 @@ fn a_log_of_the_original_program_is_copied_and_never_appended_to() {
         // Creates the directory.
         drop(Disk::open(&old).unwrap());
         let arguments = [layout, "1", "1", "5", "40"];
-        let Ok(written) = Command::new("python3").arg(&script).arg(&old).args(arguments).output() else {
-            eprintln!("LEFT OUT: python3 is not there, so that no log of the original program was tried");
-            return;
-        };
+        let written = Command::new("python3").arg(&script).arg(&old).args(arguments).output().unwrap();
         assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
         let refused = Log::open(&old, Options::default()).unwrap_err();
         assert!(refused.to_string().contains("loghold log import"), "{refused}");

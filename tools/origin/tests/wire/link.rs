@@ -44,7 +44,7 @@ async fn the_first_answer_takes_two_round_trips_and_the_next_one() {
 
 /// Fails when pipelined requests wait for each other's round trips.
 #[tokio::test]
-async fn pipelined_requests_share_one_round_trip() {
+async fn wall_time_pipelined_requests_share_one_round_trip() {
     let origin = origin(Link::wan()).await;
     let mut client = Client::connect(&origin).await;
     let begin = Instant::now();

@@ -74,7 +74,8 @@ fn a_follower_is_woken_by_a_record_and_by_nothing_else() {
 }
 
 #[test]
-fn a_follower_beside_a_writer_is_woken_by_the_system_and_looks_four_times_a_second() {
+#[ignore = "bounds wall time"]
+fn wall_time_a_follower_beside_a_writer_is_woken_by_the_system_and_looks_four_times_a_second() {
     let dir = tempfile::tempdir().expect("there is room");
     let log = Log::open(dir.path(), small()).expect("the log opens");
     fill(&log, 10);
