@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use parquet::file::reader::SerializedFileReader;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 
 use super::{SECRET, TestServer, wait_until};
 
@@ -157,8 +157,9 @@ fn has_secret(bytes: Vec<u8>) -> bool {
     if !(bytes.starts_with(b"PAR1") && bytes.ends_with(b"PAR1")) {
         return false;
     }
-    let reader = SerializedFileReader::new(bytes::Bytes::from(bytes)).unwrap();
-    reader.into_iter().any(|row| format!("{:?}", row.unwrap()).contains(SECRET))
+    // Batches have one row, because Arrow's debug output omits the middle of a long array.
+    let mut rows = ParquetRecordBatchReader::try_new(bytes::Bytes::from(bytes), 1).unwrap();
+    rows.any(|row| format!("{:?}", row.unwrap()).contains(SECRET))
 }
 
 fn find(bytes: &[u8], needle: &str) -> Option<usize> {
