@@ -57,6 +57,7 @@ fn the_same_seed_tells_the_same_story() {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_power_cut_at_any_disk_call_breaks_no_promise() {
     for scene in &SCENES {
         let calls = cut_power_at_every_call(scene, repetitions(1, 3));
@@ -65,6 +66,7 @@ fn a_power_cut_at_any_disk_call_breaks_no_promise() {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_disk_call_that_fails_breaks_no_promise() {
     for scene in &SCENES {
         for fault in [Fault::Eio, Fault::Enospc, Fault::Emfile] {

@@ -39,7 +39,7 @@ fn backups_of_a_busy_server_have_every_record_acknowledged_before_them() {
 
 #[test]
 fn an_old_backup_undoes_no_pin_erasure_or_removal() {
-    let mut server = TestServer::start(&format!("--store store {SHORT_GRACE}"));
+    let mut server = TestServer::start(&format!("--store ./store {SHORT_GRACE}"));
     server.seal("kept", json!({"n": 1, "who": SECRET}).to_string());
     server.seal_each("again", [1]);
     server.seal_each("gone", [1]);
@@ -94,7 +94,7 @@ fn a_backup_continues_after_corrupt_streams_and_can_move_to_another_store() {
 
 #[test]
 fn only_one_of_two_copies_of_a_directory_is_served() {
-    let mut server = TestServer::start("--store store");
+    let mut server = TestServer::start("--store ./store");
     server.kill();
     server.copy("data", "copy");
     server.restart("");
@@ -108,7 +108,7 @@ fn only_one_of_two_copies_of_a_directory_is_served() {
 
 #[test]
 fn a_restored_directory_reports_what_it_lacks_and_keeps_both_histories() {
-    let options = "--store store --seal-after 100ms";
+    let options = "--store ./store --seal-after 100ms";
     let mut server = TestServer::start(options);
     server.seal_each("orders", [1]);
     server.while_paused(|| server.copy("data", "copy"));

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, getpriority_process, kill_process};
+use rustix::process::{Pid, Signal, getpid, getpriority_process, kill_process};
 use serde_json::json;
 
-use crate::harness::procfs::{engines, is_alive};
+use crate::harness::procfs::{engines, is_alive, open_files};
 use crate::harness::{TestServer, assert_contains, read_response, wait_until};
 
 const ENDLESS: &str = "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9";
@@ -33,9 +33,10 @@ fn sql_reads_no_file_and_changes_nothing() {
     assert_eq!(server.column("people", "n"), json!([1]));
 
     let engine = wait_for_engine(&server);
-    for descriptor in fs::read_dir(format!("/proc/{engine}/fd")).unwrap() {
-        let target = fs::read_link(descriptor.unwrap().path()).unwrap().display().to_string();
-        assert!(matches!(target.split(':').next(), Some("pipe" | "anon_inode" | "socket")), "{target}");
+    // The program that runs the tests may leak descriptors to all its descendants.
+    let inherited = open_files(getpid());
+    for file in open_files(engine).iter().filter(|file| !inherited.contains(file)) {
+        assert!(matches!(file.split(':').next(), Some("pipe" | "anon_inode" | "socket")), "{file}");
     }
     assert_eq!(fs::read(format!("/proc/{engine}/environ")).unwrap(), b"");
     assert_eq!(fs::read(format!("/proc/{engine}/oom_score_adj")).unwrap(), b"1000\n");

@@ -79,6 +79,6 @@ fn sealed_records_leave_the_log_and_stay_in_the_table() {
     server.append("orders", r#"{"n":0.5}{"n":4}{"n":"none"}"#);
     assert_eq!(server.column("orders", "n"), json!([1.0, 2.0, 0.5, 4.0, null]));
     wait_until("the type mismatch is counted", || {
-        server.metric(r#"loghold_misfits{stream="orders"}"#) == Some(1)
+        server.metric(r#"loghold_misfits{dataset="orders"}"#) == Some(1)
     });
 }

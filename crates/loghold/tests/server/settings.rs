@@ -6,7 +6,7 @@ use crate::harness::{TestServer, assert_contains, pluck, wait_until};
 
 #[test]
 fn settings_apply_at_once_and_survive_a_kill_and_a_lost_directory() {
-    let mut server = TestServer::start("--store store --seal-after 1h");
+    let mut server = TestServer::start("--store ./store --seal-after 1h");
     server.append_numbers("a", [1]);
     server.append_numbers("b", [1]);
     assert_contains(server.run("stream set a expire=30d keep=1d,1GiB").stdout, "expire=30d (its own)");
@@ -18,13 +18,13 @@ fn settings_apply_at_once_and_survive_a_kill_and_a_lost_directory() {
     let expected =
         json!({"expire": ["30d", "stream"], "keep": ["1d,1GiB", "stream"], "seal-after": ["10ms", "stream"]});
 
-    server.restart("--store store --expire 1s");
+    server.restart("--store ./store --expire 1s");
     assert_eq!(server.settings("a"), expected);
     assert_eq!(server.show("a")["id"], id);
 
     server.kill();
     server.remove("data");
-    server.restart("--store store --expire 1s --take-over");
+    server.restart("--store ./store --expire 1s --take-over");
     assert_eq!(server.settings("a"), expected);
     assert_eq!(server.show("a")["id"], id);
     server.request("PATCH", "/v1/streams/a").body(r#"{"keep":null}"#).expect(200);

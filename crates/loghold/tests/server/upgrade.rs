@@ -35,7 +35,7 @@ fn a_version_1_stream_assigns_no_id_and_expires_no_row_until_its_store_responds(
 
 #[test]
 fn a_version_1_backup_does_not_reach_a_later_stream_of_its_name() {
-    let mut server = TestServer::start(&format!("--store store {SEAL_AT_ONCE}"));
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
     server.seal_each("a", [1]);
     server.kill();
     server.copy("data", "copy");

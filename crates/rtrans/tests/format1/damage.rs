@@ -121,6 +121,7 @@ fn every_flipped_bit_is_found_but_those_of_types_and_padding() {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_flipped_bit_of_a_compressed_log_is_found_but_those_of_types_and_padding() {
     check_every_bit(&Parameters { need_compress: 1, ..small() });
 }

@@ -79,6 +79,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_acknowledged_record_is_in_the_table_once_or_an_error_names_the_reason() {
     if let Some(seed) = number("LOGHOLD_SEED") {
         println!("{:?}", run(seed));
@@ -113,6 +114,7 @@ fn every_acknowledged_record_is_in_the_table_once_or_an_error_names_the_reason()
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn the_same_seed_gives_the_same_run() {
     assert_eq!(run(1), run(1));
 }

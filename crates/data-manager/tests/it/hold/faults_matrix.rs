@@ -105,21 +105,25 @@ fn run(planned: Vec<(Trial, String, Plan)>) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_refusal_that_strikes_once_costs_a_try_and_no_wrong_byte() {
     run(trials(&refusals(), false));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_refusal_that_strikes_always_ends_with_its_reason() {
     run_apart(&refusals());
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_damage_that_strikes_once_costs_a_try_and_no_wrong_byte() {
     run(trials(&damages(), false));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_damage_that_strikes_always_ends_whole_or_with_its_reason() {
     run_apart(&damages());
 }

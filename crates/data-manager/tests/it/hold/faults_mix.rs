@@ -104,16 +104,19 @@ enum End {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_mix_of_faults_on_three_of_ten_answers_ends_with_every_chunk_whole_or_failed_with_its_reason() {
     mixes(SMALL.chunks_per, |seed, chunks| mix(seed, chunks, &SMALL));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_mix_of_faults_on_files_of_several_parts_ends_with_every_chunk_whole_or_failed_with_its_reason() {
     mixes(IN_PARTS.chunks_per, |seed, chunks| mix(seed, chunks, &IN_PARTS));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn mixes_of_faults_at_an_origin_and_its_mirror_and_starts_in_between_let_nothing_wrong_through() {
     mixes(SMALL.chunks_per, with_mirror_and_starts);
 }

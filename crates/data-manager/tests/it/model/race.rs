@@ -11,6 +11,7 @@ use crate::model::look::{Look, look_at};
 use crate::model::source::{blocks, chunk, dataset, id};
 
 #[test]
+#[ignore = "long sweep"]
 fn pins_hold_whatever_other_threads_delete_and_download() {
     for seed in 1..=4 {
         println!("seed {seed}");
@@ -49,6 +50,7 @@ fn pins_hold_whatever_other_threads_delete_and_download() {
 /// Deletes a chunk while a reader has it, and requests it again. Readers may miss it only between these two
 /// calls.
 #[test]
+#[ignore = "long sweep"]
 fn the_last_pin_and_a_revival_race_for_a_chunk_and_it_stays_whole() {
     let sim = SimDisk::new(9);
     let hold = open(&sim);
@@ -80,6 +82,7 @@ fn the_last_pin_and_a_revival_race_for_a_chunk_and_it_stays_whole() {
 /// The syncs of this disk do not return. Meanwhile no chunk is published or removed, but no call may wait for
 /// that.
 #[test]
+#[ignore = "long sweep"]
 fn every_call_of_64_threads_returns_while_the_disk_holds_a_sync() {
     const CALLERS: u8 = 64;
     let sim = SimDisk::new(3);

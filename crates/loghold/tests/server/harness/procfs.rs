@@ -22,6 +22,11 @@ pub(crate) fn peak_memory_bytes(pid: Pid) -> usize {
     status(pid, "VmHWM:").unwrap().parse::<usize>().unwrap() << 10
 }
 
+pub(crate) fn open_files(pid: Pid) -> Vec<String> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
+    descriptors.filter_map(|entry| Some(fs::read_link(entry.path()).ok()?.display().to_string())).collect()
+}
+
 fn status(pid: Pid, field: &str) -> Option<String> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let value = status.lines().find_map(|line| line.strip_prefix(field))?;

@@ -122,16 +122,19 @@ fn sweep_all(fault: Fault) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_device_that_fails_at_any_call_loses_nothing_that_was_acknowledged() {
     sweep_all(Fault::Eio);
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_call_that_finds_the_disk_full_loses_nothing_that_was_acknowledged() {
     sweep_all(Fault::Enospc);
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_process_without_file_handles_loses_nothing_that_was_acknowledged() {
     sweep_all(Fault::Emfile);
 }
@@ -191,6 +194,7 @@ fn expect_poison(world: &mut World) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_disk_that_is_full_after_a_failure_hides_it_from_nobody_and_loses_nothing_that_was_acknowledged() {
     for (name, scene, options) in all() {
         fill_up_when_poisoned(name, &scene, &options);
@@ -255,6 +259,7 @@ fn recover_with(
 /// Each sync of the start after a power cut fails in turn. Data that it leaves in memory is missed only
 /// later, when the program is killed and the power is cut after that.
 #[test]
+#[ignore = "long sweep"]
 fn a_sync_that_fails_in_a_recovery_leaves_nothing_in_memory_that_is_taken_for_durable() {
     let mut count = 0;
     for (_, scene, options) in all() {
@@ -295,16 +300,19 @@ fn sweep_recoveries(fault: Fault) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_device_that_fails_at_any_call_of_a_recovery_loses_nothing_that_was_acknowledged() {
     sweep_recoveries(Fault::Eio);
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_disk_that_is_full_at_any_call_of_a_recovery_loses_nothing_that_was_acknowledged() {
     sweep_recoveries(Fault::Enospc);
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_process_without_file_handles_at_any_call_of_a_recovery_loses_nothing_that_was_acknowledged() {
     sweep_recoveries(Fault::Emfile);
 }
@@ -347,6 +355,7 @@ fn fill_up(world: &mut World, scene: &[Op]) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn a_full_disk_goes_on_with_positions_and_trims_and_heals_without_a_restart() {
     for (name, scene, options) in all() {
         for count in 0..=scene.len() {

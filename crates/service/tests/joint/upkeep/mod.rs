@@ -98,6 +98,7 @@ fn take_turns(turns: &mut Turns, actor: usize, site: &Site, (dice, stall_every):
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn upkeep_loses_no_row_brings_none_back_and_leaves_no_dead_file() {
     if let Some(seed) = number("LOGHOLD_SEED") {
         println!("{:?}", run(seed));

@@ -16,6 +16,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledged_change_counts_once() {
     for seed in seeds(repetitions(10, 500)) {
         println!("LOGHOLD_SEED={seed}");

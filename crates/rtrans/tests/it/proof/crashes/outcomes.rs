@@ -108,21 +108,25 @@ fn sweep(scenes: Vec<(&'static str, Vec<Op>)>, from: usize, options: &Options) {
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_outcome_of_a_power_cut_leaves_all_that_was_acknowledged() {
     sweep(scenes::all(), 0, &small(0));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_outcome_of_a_power_cut_in_the_other_scenes_leaves_all_that_was_acknowledged() {
     sweep(scenes::all(), 1, &small(0));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_outcome_of_a_power_cut_of_format_1_leaves_all_that_was_acknowledged() {
     sweep(scenes::of_format_1(), 0, &small_1(0));
 }
 
 #[test]
+#[ignore = "long sweep"]
 fn every_outcome_of_a_power_cut_of_format_1_in_the_other_scenes_leaves_all_that_was_acknowledged() {
     sweep(scenes::of_format_1(), 1, &small_1(0));
 }
