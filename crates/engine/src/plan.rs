@@ -89,7 +89,7 @@ async fn plan_of(
             context.register_table(TableReference::bare(relation.spelled), Arc::new(table))?;
         }
     }
-    let translated = dialect::translate(&mut statement, columns, &query.parameters)?;
+    let translated = dialect::translate(&mut statement, columns, query.parameters.as_deref())?;
     let plan = context.state().statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
     let reading = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reading.verify_plan(&plan).map_err(|_| only_reads())?;

@@ -8,6 +8,7 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::dialect;
@@ -50,7 +51,13 @@ impl Session {
         let mut builder =
             SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
         builder.scalar_functions().get_or_insert_default().extend(dialect::functions());
-        let state = builder.with_expr_planners(planners).with_optimizer_rule(Arc::new(EndsOnly)).build();
+        let mut rules = Analyzer::new().rules;
+        rules.insert(0, Arc::new(dialect::DialectRule));
+        let state = builder
+            .with_analyzer_rules(rules)
+            .with_expr_planners(planners)
+            .with_optimizer_rule(Arc::new(EndsOnly))
+            .build();
         Ok(Session { state, pieces: Arc::new(Pieces::new(memory / 16)) })
     }
 

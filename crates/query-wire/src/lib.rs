@@ -5,7 +5,6 @@
 
 mod frame;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 pub use frame::{Lengths, frame};
@@ -46,8 +45,8 @@ pub enum FromEngine {
 pub struct Query {
     /// One statement.
     pub sql: String,
-    /// The JSON of each parameter, by its name or by its number from 1 on.
-    pub parameters: BTreeMap<String, Box<RawValue>>,
+    /// A JSON array or object. Only the engine parses it, because that can take fifty times its size.
+    pub parameters: Option<Box<RawValue>>,
     /// The form of the answer.
     pub format: Format,
 }

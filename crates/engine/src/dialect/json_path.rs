@@ -6,7 +6,7 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use engine_rows::{Extracted, json_at, to_json};
 
@@ -16,12 +16,19 @@ use crate::fault::wrong;
 struct JsonFunction(&'static str, Signature);
 
 const AS_JSON: &str = "json_extract";
+const TO_JSON: &str = "to_json";
 const AS_TEXT: &str = "json_extract_string";
 
 pub(super) fn functions() -> [ScalarUDF; 3] {
-    [(AS_JSON, 2), (AS_TEXT, 2), ("to_json", 1)].map(|(name, count)| {
-        ScalarUDF::new_from_impl(JsonFunction(name, Signature::any(count, Volatility::Immutable)))
-    })
+    [function(AS_JSON, 2), function(AS_TEXT, 2), function(TO_JSON, 1)]
+}
+
+pub(super) fn as_json(value: Expr) -> Expr {
+    function(TO_JSON, 1).call(vec![value])
+}
+
+fn function(name: &'static str, arguments: usize) -> ScalarUDF {
+    ScalarUDF::new_from_impl(JsonFunction(name, Signature::any(arguments, Volatility::Immutable)))
 }
 
 impl ScalarUDFImpl for JsonFunction {

@@ -130,12 +130,7 @@ fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
         }
         ("if", 3) => "CASE WHEN $1 THEN $2 ELSE $3 END",
         ("decode", 1) => "$1::VARCHAR",
-        ("regexp_extract", 2) => {
-            "CASE WHEN $1 IS NOT NULL THEN coalesce(array_element(regexp_match($1, '(' || $2 || ')'), 1), '') END"
-        }
-        ("regexp_extract", 3) => {
-            "CASE WHEN $1 IS NOT NULL THEN coalesce(array_element(regexp_match($1, '(' || $2 || ')'), $3 + 1), '') END"
-        }
+        ("regexp_extract", 2) => "regexp_extract($1, $2, 0)",
         _ => return Ok(None),
     };
     Ok(Some(sql.to_owned()))

@@ -1,23 +1,26 @@
 //! SQL as people write it for `DuckDB`.
 //!
 //! Most differences are removed from the syntax tree, before `DataFusion` sees it. Those that depend on the types of values
-//! are removed by `typed`, while it plans. A difference that gives another result without an error comes first.
+//! are removed by `typed` while it plans, and by `analyzer` afterwards. A difference that gives another result without an error comes first.
 
+mod analyzer;
+mod comparisons;
 mod grammar;
 mod json_path;
 mod macros;
 mod names;
 mod operators;
 mod parameters;
+mod regexes;
 mod selects;
 mod shorthands;
 mod times;
 mod typed;
+mod udf;
 mod unnest;
 mod using;
 mod walk;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::error::Result;
@@ -25,6 +28,7 @@ use datafusion::logical_expr::ScalarUDF;
 use datafusion::sql::sqlparser::ast::Statement;
 use serde_json::value::RawValue;
 
+pub(crate) use crate::dialect::analyzer::DialectRule;
 pub(crate) use crate::dialect::grammar::parse;
 pub(crate) use crate::dialect::macros::macro_names;
 use crate::dialect::names::Names;
@@ -33,7 +37,12 @@ pub(crate) use crate::dialect::typed::planner;
 
 /// Returns the functions that translated queries need besides those of `DataFusion`.
 pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
-    typed::functions().into_iter().chain(json_path::functions()).map(Arc::new).collect()
+    typed::functions()
+        .into_iter()
+        .chain(json_path::functions())
+        .chain(regexes::functions())
+        .map(Arc::new)
+        .collect()
 }
 
 /// What a translation has removed from a statement, and its plan still has to respect.
@@ -47,7 +56,7 @@ pub(crate) struct Translated {
 pub(crate) fn translate(
     statement: &mut Statement,
     columns: Columns,
-    parameters: &BTreeMap<String, Box<RawValue>>,
+    parameters: Option<&RawValue>,
 ) -> Result<Translated> {
     let names = Names::of(statement, columns.clone())?;
     // Results are named after the query as it was typed, so this step is the first.

@@ -42,18 +42,18 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
             let field = Expr::value(Value::SingleQuotedString(field.to_string().replace('\'', "")));
             *expr = filled("date_part($1, $2)", &[&field, &taken(time)])?;
         }
+        Expr::AtTimeZone { .. } => *expr = filled("in_utc($1)", &[&taken(expr)])?,
+        Expr::Value(ValueWithSpan { value: Value::Number(number, _), .. }) => {
+            if let Some(decimal) = exact_if_large(&number.replace('_', "")) {
+                *expr = filled(&decimal, &[])?;
+            }
+        }
         Expr::TypedString(TypedString { data_type: DataType::Timestamp(..), value, .. }) => {
             add_seconds(value);
         }
         Expr::Cast { expr: value, data_type, .. } => match (data_type, &mut **value) {
             (DataType::Timestamp(..), Expr::Value(text)) => add_seconds(text),
             (DataType::JSON, value) => *expr = filled("json_extract($1, '$')", &[&taken(value)])?,
-            (
-                DataType::Int(_) | DataType::Integer(_) | DataType::BigInt(_) | DataType::SmallInt(_),
-                value,
-            ) => {
-                *value = filled("rounded_if_fraction($1)", &[&taken(value)])?;
-            }
             _ => {}
         },
         _ => {}
@@ -68,8 +68,23 @@ fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
         BinaryOperator::BitwiseXor => "power($1::DOUBLE, $2::DOUBLE)",
         BinaryOperator::PGRegexMatch => MATCHES,
         BinaryOperator::PGRegexNotMatch => DIFFERS,
+        BinaryOperator::PGRegexIMatch => "regexp_like($1, $2, 'i')",
+        BinaryOperator::PGRegexNotIMatch => "NOT regexp_like($1, $2, 'i')",
+        BinaryOperator::PGLikeMatch => r"$1 LIKE replace($2, '\', '\\')",
+        BinaryOperator::PGILikeMatch => r"$1 ILIKE replace($2, '\', '\\')",
+        BinaryOperator::PGNotLikeMatch => r"$1 NOT LIKE replace($2, '\', '\\')",
+        BinaryOperator::PGNotILikeMatch => r"$1 NOT ILIKE replace($2, '\', '\\')",
         _ => return None,
     })
+}
+
+/// Returns a decimal for a literal that `DataFusion` would read as a double, although it has too many digits before its point.
+fn exact_if_large(number: &str) -> Option<String> {
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = integer.len() + fraction.len();
+    let is_large = integer.len() > f64::DIGITS as usize && number.parse::<u64>().is_err();
+    let fits = digits <= 38 && !number.contains(['e', 'E']);
+    (is_large && fits).then(|| format!("'{number}'::DECIMAL({digits}, {})", fraction.len()))
 }
 
 fn add_seconds(value: &mut ValueWithSpan) {

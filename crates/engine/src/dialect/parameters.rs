@@ -11,7 +11,9 @@ use crate::dialect::grammar::expression;
 use crate::dialect::walk::rewrite_exprs;
 use crate::fault::{unknown, wrong};
 
-pub(super) fn fill_in(statement: &mut Statement, parameters: &BTreeMap<String, Box<RawValue>>) -> Result<()> {
+pub(super) fn fill_in(statement: &mut Statement, parameters: Option<&RawValue>) -> Result<()> {
+    let parameters = by_name(parameters.map_or("{}", RawValue::get))
+        .map_err(|error| wrong(format!("the parameters cannot be read: {error}")))?;
     let mut used = HashSet::new();
     rewrite_exprs(statement, |expr| {
         let Expr::Value(value) = expr else { return Ok(()) };
@@ -26,6 +28,15 @@ pub(super) fn fill_in(statement: &mut Statement, parameters: &BTreeMap<String, B
     })?;
     let unused = parameters.keys().find(|name| !used.contains(name));
     unused.map_or(Ok(()), |name| Err(wrong(format!("the query has no parameter ${name}"))))
+}
+
+/// The elements of an array are named by their positions, from 1.
+fn by_name(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
+    if !json.starts_with('[') {
+        return serde_json::from_str(json);
+    }
+    let values: Vec<&RawValue> = serde_json::from_str(json)?;
+    Ok((1_u32..).map(|number| number.to_string()).zip(values).collect())
 }
 
 fn literal(json: &RawValue) -> Result<Expr> {

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
+use datafusion::arrow::array::{AsArray, IntervalMonthDayNanoArray};
+use datafusion::arrow::compute::kernels::cast_utils::{self, IntervalParseConfig};
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
-use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
-use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+use datafusion::logical_expr::{Expr, cast};
+use engine_rows::is_text;
+
+use crate::dialect::udf::from_kernel;
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
@@ -22,19 +25,46 @@ pub(super) fn with_seconds(time: &str) -> String {
     }
 }
 
-/// Returns the function that gives an interval as whole days and the rest, with 30 days for a month. Arrow compares the months
-/// first and then the days, so it takes 48 hours for less than a day.
-pub(super) fn in_days() -> ScalarUDF {
-    let normal = |IntervalMonthDayNano { months, days, nanoseconds }| {
-        let all = (i128::from(months) * 30 + i128::from(days)) * DAY_NS + i128::from(nanoseconds);
-        Some(IntervalMonthDayNano::new(0, (all / DAY_NS).try_into().ok()?, (all % DAY_NS).try_into().ok()?))
-    };
-    let run = move |values: &[ColumnarValue]| -> Result<ColumnarValue> {
-        let arrays = ColumnarValue::values_to_arrays(values)?;
-        let intervals = arrays.first().and_then(AsArray::as_primitive_opt::<IntervalMonthDayNanoType>);
-        let normal: IntervalMonthDayNanoArray =
-            intervals.ok_or_else(|| exec_datafusion_err!("this is no interval"))?.unary_opt(normal);
-        Ok(ColumnarValue::Array(Arc::new(normal) as ArrayRef))
-    };
-    create_udf("in_days", vec![INTERVAL], INTERVAL, Volatility::Immutable, Arc::new(run))
+pub(super) fn is_interval(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
+}
+
+/// Normalises an interval to days and the rest, with 30 days for a month. Arrow compares the months first and then the
+/// days, so it takes 48 hours for less than a day.
+pub(super) fn interval_key(value: Expr, data_type: &DataType) -> Expr {
+    let function = from_kernel("in_days", [INTERVAL], INTERVAL, |[intervals]| {
+        let keys: IntervalMonthDayNanoArray =
+            intervals.as_primitive::<IntervalMonthDayNanoType>().unary_opt(in_days);
+        Ok(Arc::new(keys))
+    });
+    function.call(vec![if is_text(data_type) { parse_interval(value) } else { cast(value, INTERVAL) }])
+}
+
+pub(super) fn parse_interval(text: Expr) -> Expr {
+    let function = from_kernel("parse_interval", [DataType::Utf8], INTERVAL, |[texts]| {
+        let intervals = texts.as_string::<i32>().iter().map(|text| text.map(parse).transpose());
+        Ok(Arc::new(intervals.collect::<Result<IntervalMonthDayNanoArray>>()?))
+    });
+    function.call(vec![text])
+}
+
+/// Gives NULL for a string that is no interval.
+pub(super) fn try_parse_interval(text: Expr) -> Expr {
+    let function = from_kernel("try_parse_interval", [DataType::Utf8], INTERVAL, |[texts]| {
+        let intervals = texts.as_string::<i32>().iter().map(|text| parse(text?).ok());
+        Ok(Arc::new(intervals.collect::<IntervalMonthDayNanoArray>()))
+    });
+    function.call(vec![text])
+}
+
+/// A number without a unit means seconds.
+fn parse(text: &str) -> Result<IntervalMonthDayNano> {
+    let config = IntervalParseConfig::new(cast_utils::IntervalUnit::Second);
+    Ok(cast_utils::parse_interval_month_day_nano_config(text, config)?)
+}
+
+fn in_days(interval: IntervalMonthDayNano) -> Option<IntervalMonthDayNano> {
+    let days = i128::from(interval.months) * 30 + i128::from(interval.days);
+    let all = days * DAY_NS + i128::from(interval.nanoseconds);
+    Some(IntervalMonthDayNano::new(0, (all / DAY_NS).try_into().ok()?, (all % DAY_NS).try_into().ok()?))
 }

@@ -7,10 +7,9 @@ use datafusion::arrow::array::{ArrayRef, Datum};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{Column, DFSchema, ScalarValue, TableReference, plan_err};
+use datafusion::common::{Column, DFSchema, TableReference, plan_err};
 use datafusion::error::Result;
 use datafusion::functions::core::expr_fn::get_field;
-use datafusion::functions::math::expr_fn::round;
 use datafusion::functions_nested::expr_fn::{array_has, array_length};
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
@@ -23,19 +22,19 @@ use datafusion::physical_expr_common::datum::apply;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use query_wire::{Cause, Fault};
 
-use crate::dialect::times::{INTERVAL, in_days, with_seconds};
+use crate::dialect::comparisons::Operand;
+use crate::dialect::times::{INTERVAL, interval_key};
 use crate::fault::{unknown, wrong};
-use engine_rows::{is_text, sql_name};
+use engine_rows::sql_name;
 
 /// The planner replaces each call of these. They are registered only so that their names are known.
-const REPLACED: [&str; 4] = ["double_if_decimal", "widened_if_whole", "rounded_if_fraction", "epoch_ms"];
+const REPLACED: [&str; 4] = ["double_if_decimal", "widened_if_whole", "in_utc", "epoch_ms"];
 
 #[derive(Debug)]
 struct Typed {
     add: ScalarUDF,
     subtract: ScalarUDF,
     multiply: ScalarUDF,
-    in_days: ScalarUDF,
 }
 
 pub(crate) fn planner() -> Arc<dyn ExprPlanner> {
@@ -50,7 +49,6 @@ pub(crate) fn planner() -> Arc<dyn ExprPlanner> {
         add: checked("add", numeric::add),
         subtract: checked("subtract", numeric::sub),
         multiply: checked("multiply", numeric::mul),
-        in_days: in_days(),
     })
 }
 
@@ -59,46 +57,6 @@ pub(super) fn functions() -> [ScalarUDF; 4] {
         let run = move |_: &[ColumnarValue]| plan_err!("{name} takes one value");
         create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
     })
-}
-
-impl Typed {
-    /// Converts one side of an operator, given its own type and that of the other side.
-    fn fitted(&self, side: Expr, (own, other): (&DataType, &DataType), compares: bool) -> Expr {
-        let is_length = |of: &DataType| matches!(of, DataType::Interval(_) | DataType::Duration(_));
-        let (is_length, others_is_length) = (is_length(own), is_length(other));
-        match (&side, other) {
-            _ if compares
-                && (is_length || is_text(own))
-                && (others_is_length || is_text(other))
-                && (is_length || others_is_length) =>
-            {
-                self.in_days.call(vec![cast(side, INTERVAL)])
-            }
-            // A date would stay a date, and lose the hours.
-            _ if *own == DataType::Date32 && others_is_length => {
-                cast(side, DataType::Timestamp(TimeUnit::Microsecond, None))
-            }
-            // In nanoseconds, the year 9999 would be too large.
-            (
-                Expr::Literal(ScalarValue::Utf8(Some(text)), _),
-                DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _),
-            ) if compares => cast(lit(with_seconds(text)), other.clone()),
-            // The shortest text of a double is what was typed.
-            (Expr::Literal(ScalarValue::Float64(Some(number)), _), DataType::Decimal128(..)) => {
-                let text = number.to_string();
-                let (digits, scale) = (
-                    text.bytes().filter(u8::is_ascii_digit).count(),
-                    text.split('.').nth(1).map_or(0, str::len),
-                );
-                let exact = u8::try_from(digits)
-                    .ok()
-                    .filter(|digits| (1..=18).contains(digits))
-                    .zip(i8::try_from(scale).ok());
-                exact.map_or(side, |(digits, scale)| cast(lit(text), DataType::Decimal128(digits, scale)))
-            }
-            _ => side,
-        }
-    }
 }
 
 impl ExprPlanner for Typed {
@@ -111,13 +69,17 @@ impl ExprPlanner for Typed {
         if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }
-        let types = [&raw.left, &raw.right].map(|side| side.get_type(schema).unwrap_or(DataType::Null));
-        let [of_left, of_right] = &types;
-        let (left, right) = (
-            self.fitted(raw.left, (of_left, of_right), compares),
-            self.fitted(raw.right, (of_right, of_left), compares),
-        );
-        let raw = RawBinaryExpr { op: raw.op, left, right };
+        let [left, right] = [raw.left, raw.right].map(|side| Operand::new(side, schema));
+        let raw = if compares {
+            RawBinaryExpr {
+                op: raw.op,
+                left: left.compared_with(&right)?,
+                right: right.compared_with(&left)?,
+            }
+        } else {
+            RawBinaryExpr { op: raw.op, left: left.combined_with(&right), right: right.combined_with(&left) }
+        };
+        let types = [left.data_type, right.data_type];
         let (are_whole, are_numbers) =
             (types.iter().all(DataType::is_integer), types.iter().all(DataType::is_numeric));
         let as_type = |of: DataType| [&raw.left, &raw.right].map(|side| cast(side.clone(), of.clone()));
@@ -130,6 +92,13 @@ impl ExprPlanner for Typed {
                 let [left, right] = as_type(DataType::Float64);
                 left / right
             }
+            DuckIntegerDivide
+                if types.iter().all(is_integral) && !types.iter().all(DataType::is_signed_integer) =>
+            {
+                // `DataFusion` divides these as decimals, which would keep a fraction.
+                let remainder = raw.left.clone() % raw.right.clone();
+                cast((raw.left - remainder) / raw.right, DataType::Decimal128(38, 0))
+            }
             DuckIntegerDivide => raw.left / raw.right,
             _ => return Ok(PlannerResult::Original(raw)),
         }))
@@ -139,7 +108,8 @@ impl ExprPlanner for Typed {
         let name = raw.func.name();
         let (Some((first, rest)), true) = (
             raw.args.split_first(),
-            REPLACED.contains(&name) || ["character_length", "contains", "date_part"].contains(&name),
+            REPLACED.contains(&name)
+                || ["character_length", "contains", "date_part", "to_timestamp"].contains(&name),
         ) else {
             return Ok(PlannerResult::Original(raw));
         };
@@ -148,11 +118,19 @@ impl ExprPlanner for Typed {
         Ok(PlannerResult::Planned(match (name, rest, &of) {
             ("widened_if_whole", [], _) if of.is_integer() => cast(value, DataType::Decimal128(28, 0)),
             ("widened_if_whole", [], DataType::Boolean) => cast(value, DataType::Int64),
-            ("rounded_if_fraction", [], _) if of.is_numeric() && !of.is_integer() => round(vec![value]),
+            // The result of AT TIME ZONE is an instant. Its parts are those of the session's zone.
+            ("in_utc", [], DataType::Timestamp(unit, Some(_))) => {
+                cast(value, DataType::Timestamp(*unit, Some("UTC".into())))
+            }
+            // A double has no exact nanoseconds, so .123 would become .122999.
+            ("to_timestamp", [], DataType::Float64) => {
+                let microseconds = cast(value * lit(1e6), DataType::Int64);
+                raw.func.call(vec![cast(microseconds, DataType::Timestamp(TimeUnit::Microsecond, None))])
+            }
             ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
-            ("widened_if_whole" | "rounded_if_fraction" | "double_if_decimal", [], _) => value,
+            ("widened_if_whole" | "in_utc" | "double_if_decimal", [], _) => value,
             ("date_part", [length], _) if matches!(length.get_type(schema)?, DataType::Duration(_)) => {
-                raw.func.call(vec![value, self.in_days.call(vec![cast(length.clone(), INTERVAL)])])
+                raw.func.call(vec![value, interval_key(length.clone(), &INTERVAL)])
             }
             ("epoch_ms", [], _) if of.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
             ("epoch_ms", [], _) => cast(cast(value, milliseconds), DataType::Int64),
@@ -194,6 +172,11 @@ impl ExprPlanner for Typed {
         }
         Ok(PlannerResult::Original(raw))
     }
+}
+
+/// Sums, and columns of integers beyond 64 bits, are decimals without a scale.
+fn is_integral(data_type: &DataType) -> bool {
+    data_type.is_integer() || matches!(data_type, DataType::Decimal128(_, 0))
 }
 
 /// Fails when it is asked for its type. `DataFusion` ignores an error in the planning of a path, and then reports its own.

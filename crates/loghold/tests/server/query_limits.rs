@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Pid, Signal, getpid, getpriority_process, kill_process};
 use serde_json::json;
 
-use crate::harness::procfs::{engines, is_alive, open_files};
+use crate::harness::procfs::{engines, is_alive, open_files, peak_memory_bytes};
 use crate::harness::{TestServer, assert_contains, read_response, wait_until};
 
 const ENDLESS: &str = "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9";
@@ -125,6 +125,17 @@ fn an_engine_exits_when_its_server_is_killed() {
     let engine = wait_for_engine(&server);
     server.kill();
     wait_until("the engine exits", || !is_alive(engine));
+}
+
+#[test]
+fn the_server_does_not_expand_query_parameters() {
+    let server = TestServer::start("--memory 512MiB --queries 1");
+    let body = format!(r#"{{"sql":"SELECT 1","parameters":[{}1]}}"#, "1,".repeat(500_000));
+    server.rows("SELECT 1");
+    let before = peak_memory_bytes(server.process().pid());
+    assert_contains(server.query(&body).expect(400).detail(), "no parameter $1");
+    let growth = peak_memory_bytes(server.process().pid()) - before;
+    assert!(growth < 16 * body.len(), "{growth} bytes");
 }
 
 fn wait_for_engine(server: &TestServer) -> Pid {

@@ -1,7 +1,5 @@
 //! `POST /v1/query`: takes SQL, and streams the answer of the engine.
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -43,7 +41,10 @@ pub(super) async fn answer(
     let (body, _share) = unpacked(&api, &headers, body, BODY_BYTES_MAX).await?;
     let daemon = &api.daemon;
     let tables = Tables::new((&daemon.streams, &daemon.catalog), now.engines.files(), sender.rights);
-    let mut pieces = daemon.queries.begin(query_in(&body, format)?, tables, daemon.running());
+    // The query takes the place of the body in its memory reservation.
+    let query = query_in(&body, format)?;
+    drop(body);
+    let mut pieces = daemon.queries.begin(query, tables, daemon.running());
     let (kind, mut first) = (
         if matches!(format, Format::Csv | Format::Sheet) {
             "text/csv; charset=utf-8"
@@ -105,19 +106,15 @@ fn query_in(body: &[u8], format: Format) -> Result<Query, Problem> {
         .map_err(|_| Problem::invalid("the query is not UTF-8"))?
         .trim_start_matches('\u{feff}');
     if !body.trim_start().starts_with('{') {
-        return Ok(Query { sql: body.to_owned(), parameters: BTreeMap::new(), format });
+        return Ok(Query { sql: body.to_owned(), parameters: None, format });
     }
     let unread = |error: serde_json::Error| {
         Problem::invalid(format!("the body is no query: {error}"))
             .hint(r#"send SQL, or {"sql": "… $1 …", "parameters": [7]}"#)
     };
     let Asked { sql, parameters } = serde_json::from_str(body).map_err(unread)?;
-    let parameters = match parameters.as_deref().map_or("{}", RawValue::get) {
-        list if list.starts_with('[') => {
-            let values: Vec<Box<RawValue>> = serde_json::from_str(list).map_err(unread)?;
-            (1_u32..).map(|number| number.to_string()).zip(values).collect()
-        }
-        named => serde_json::from_str(named).map_err(unread)?,
-    };
+    if parameters.as_ref().is_some_and(|json| !json.get().starts_with(['[', '{'])) {
+        return Err(unread(serde::de::Error::custom("the parameters must be an array or an object")));
+    }
     Ok(Query { sql, parameters, format })
 }

@@ -1,0 +1,284 @@
+//! An analyzer rule for the expressions that have no planner hook: casts, `IN`, `CASE`, sort keys and NaN.
+//!
+//! It runs before `DataFusion`'s type coercion, so each cast that it sees is explicit. It changes no result's name or type.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result;
+use datafusion::functions::math::expr_fn::round;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::logical_expr::expr::{
+    AggregateFunction, InSubquery, ScalarFunction, SetComparison, Sort, WindowFunction,
+};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{
+    BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, binary_expr,
+    cast, lit, when,
+};
+use datafusion::optimizer::AnalyzerRule;
+use engine_rows::{is_text, sql_name};
+use query_wire::{Cause, Fault};
+
+use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
+use crate::dialect::json_path::as_json;
+use crate::dialect::times::{INTERVAL, interval_key, parse_interval, try_parse_interval};
+use crate::dialect::udf::from_kernel;
+use crate::fault::failed;
+
+/// The functions that can return a NaN for arguments that are none.
+const NAN_SOURCES: [&str; 14] = [
+    "acos", "acosh", "asin", "atanh", "cos", "cot", "ln", "log", "log10", "log2", "power", "sin", "sqrt",
+    "tan",
+];
+
+#[derive(Debug)]
+pub(crate) struct DialectRule;
+
+impl AnalyzerRule for DialectRule {
+    fn name(&self) -> &'static str {
+        "dialect"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        Ok(plan.transform_up_with_subqueries(rewrite_node)?.data)
+    }
+}
+
+fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let rewriter = Rewriter { schema: merge_schema(&plan.inputs()) };
+    if let LogicalPlan::Sort(sort) = &mut plan {
+        rewriter.sort_keys(&mut sort.expr);
+    }
+    let names = NamePreserver::new(&plan);
+    let rewrite = |expr: Expr| {
+        let name = names.save(&expr);
+        let rewritten = expr.transform_up(|expr| rewriter.rewrite(expr).map(Transformed::yes))?;
+        Ok(rewritten.update_data(|expr| name.restore(expr)))
+    };
+    plan.map_expressions(|expr| match expr {
+        // Each member is a column of the result, with a name of its own.
+        Expr::GroupingSet(_) => expr.map_children(rewrite),
+        _ => rewrite(expr),
+    })
+}
+
+struct Rewriter {
+    schema: DFSchema,
+}
+
+impl Rewriter {
+    fn rewrite(&self, mut expr: Expr) -> Result<Expr> {
+        match &mut expr {
+            Expr::Cast(cast) => self.cast_input(&mut cast.expr, cast.field.data_type(), parse_interval)?,
+            Expr::TryCast(cast) => {
+                self.cast_input(&mut cast.expr, cast.field.data_type(), try_parse_interval)?;
+            }
+            Expr::BinaryExpr(binary) => self.comparison(binary)?,
+            Expr::InList(list) => self.one_to_many(&mut list.expr, &mut list.list)?,
+            Expr::Case(case) => self.case(case)?,
+            Expr::InSubquery(InSubquery { expr, subquery, .. }) => {
+                self.subquery(expr, Operator::Eq, subquery)?;
+            }
+            Expr::SetComparison(SetComparison { expr, op, subquery, .. }) => {
+                self.subquery(expr, *op, subquery)?;
+            }
+            Expr::AggregateFunction(call) => self.aggregate(call),
+            Expr::WindowFunction(call) => self.window(call),
+            Expr::ScalarFunction(call) => {
+                if let Some(replacement) = self.comparing_function(call)? {
+                    return Ok(cast(replacement, expr.get_type(&self.schema)?));
+                }
+            }
+            _ => {}
+        }
+        Ok(self.with_canonical_nans(expr))
+    }
+
+    fn operand(&self, expr: &Expr) -> Operand {
+        Operand::new(expr.clone(), &self.schema)
+    }
+
+    fn has_type(&self, expr: &Expr, data_type: &DataType) -> bool {
+        expr.get_type(&self.schema).is_ok_and(|own| own == *data_type)
+    }
+
+    /// Arrow truncates fractions, counts dates from 1970, and takes an interval without a unit for months.
+    fn cast_input(&self, input: &mut Expr, to: &DataType, parse_interval: fn(Expr) -> Expr) -> Result<()> {
+        let Operand { expr, data_type: from } = self.operand(input);
+        if (from.is_numeric() && *to == DataType::Date32) || (from == DataType::Date32 && to.is_numeric()) {
+            let fault =
+                Fault::new(Cause::Query, format!("cannot cast {} to {}", sql_name(&from), sql_name(to)));
+            return Err(failed(fault.hint(
+                "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
+            )));
+        }
+        if to.is_integer() && from.is_numeric() && !from.is_integer() {
+            *input = round(vec![expr]);
+        } else if *to == INTERVAL && is_text(&from) {
+            *input = parse_interval(expr);
+        }
+        Ok(())
+    }
+
+    /// The planner hook has converted the operands of the six plain operators.
+    fn comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
+        match binary.op {
+            Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
+                self.one_to_many(&mut binary.left, [&mut *binary.right])?;
+            }
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
+                if let Some(order) = nested_order(&self.operand(&binary.left), &self.operand(&binary.right)) {
+                    *binary.left = order;
+                    *binary.right = lit(0_i64);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn one_to_many<'e>(
+        &self,
+        value: &mut Expr,
+        candidates: impl IntoIterator<Item = &'e mut Expr>,
+    ) -> Result<()> {
+        let mut candidates: Vec<_> = candidates.into_iter().collect();
+        let original = self.operand(value);
+        for candidate in &candidates {
+            let converted = original.compared_with(&self.operand(candidate))?;
+            if converted != original.expr {
+                *value = converted;
+            }
+        }
+        let value = self.operand(value);
+        for candidate in &mut candidates {
+            **candidate = self.operand(candidate).compared_with(&value)?;
+        }
+        Ok(())
+    }
+
+    fn case(&self, case: &mut Case) -> Result<()> {
+        if let Some(value) = &mut case.expr {
+            self.one_to_many(value, case.when_then_expr.iter_mut().map(|(when, _)| &mut **when))?;
+        }
+        Ok(())
+    }
+
+    fn subquery(&self, value: &mut Expr, op: Operator, subquery: &mut Subquery) -> Result<()> {
+        let schema = subquery.subquery.schema();
+        let columns: Vec<_> =
+            schema.columns().into_iter().map(|column| Operand::new(Expr::Column(column), schema)).collect();
+        let [column] = columns.as_slice() else {
+            if let Expr::ScalarFunction(row) = value {
+                for (element, column) in row.args.iter().zip(&columns) {
+                    self.operand(element).ensure_comparable(column)?;
+                }
+            }
+            return Ok(());
+        };
+        let outer = self.operand(value);
+        *value = outer.compared_with(column)?;
+        let mut key = column.compared_with(&outer)?;
+        // The hash join misses equal nested values, so their JSON is the key.
+        if let Some(common) = common_nested_type(&outer, column).filter(|_| op == Operator::Eq) {
+            *value = as_json(cast(outer.expr, common.clone()));
+            key = as_json(cast(key, common));
+        }
+        if key != column.expr {
+            let plan = LogicalPlanBuilder::from(Arc::clone(&subquery.subquery));
+            subquery.subquery = Arc::new(plan.project([key.alias("subquery_key")])?.build()?);
+        }
+        Ok(())
+    }
+
+    /// Returns a `CASE` for a call of `nullif`, `greatest` or `least` whose kernel would compare in another way than `=` or `<`.
+    fn comparing_function(&self, call: &ScalarFunction) -> Result<Option<Expr>> {
+        let op = match call.name() {
+            "nullif" => Operator::Eq,
+            "greatest" => Operator::Gt,
+            "least" => Operator::Lt,
+            _ => return Ok(None),
+        };
+        let operands: Vec<_> = call.args.iter().map(|argument| self.operand(argument)).collect();
+        let Some((first, others)) = operands.split_first() else { return Ok(None) };
+        for other in others {
+            first.ensure_comparable(other)?;
+        }
+        let compare = |left: &Operand, right: &Operand| -> Result<Expr> {
+            Ok(binary_expr(left.compared_with(right)?, op, right.compared_with(left)?))
+        };
+        let has = |data_type| operands.iter().any(|operand| operand.data_type == data_type);
+        match (op, others) {
+            // Its kernel tells -0.0 from 0.0.
+            (Operator::Eq, [other])
+                if has(INTERVAL) || (has(DataType::Float64) && !first.expr.is_volatile()) =>
+            {
+                when(compare(first, other)?, lit(ScalarValue::Null)).otherwise(first.expr.clone()).map(Some)
+            }
+            (Operator::Gt | Operator::Lt, _) if has(INTERVAL) => {
+                let mut best = first.clone();
+                for other in others {
+                    let is_better = compare(other, &best)?.or(best.expr.clone().is_null());
+                    best = self.operand(&when(is_better, other.expr.clone()).otherwise(best.expr)?);
+                }
+                Ok(Some(best.expr))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn aggregate(&self, call: &mut AggregateFunction) {
+        if let [value] = call.params.args.as_slice()
+            && matches!(call.func.name(), "min" | "max")
+            && self.has_type(value, &INTERVAL)
+        {
+            call.params.order_by = vec![value.clone().sort(call.func.name() == "min", false)];
+            call.params.distinct = false;
+            call.func = first_value_udaf();
+        }
+        self.sort_keys(&mut call.params.order_by);
+    }
+
+    fn window(&self, call: &mut WindowFunction) {
+        if let [value] = call.params.args.as_mut_slice()
+            && matches!(call.fun.name(), "min" | "max")
+        {
+            self.sort_key(value);
+        }
+        self.sort_keys(&mut call.params.order_by);
+    }
+
+    fn sort_keys(&self, keys: &mut [Sort]) {
+        for key in keys {
+            self.sort_key(&mut key.expr);
+        }
+    }
+
+    fn sort_key(&self, key: &mut Expr) {
+        if self.has_type(key, &INTERVAL) {
+            *key = interval_key(key.clone(), &INTERVAL);
+        }
+    }
+
+    /// Stored columns have no NaN, so only computed values are wrapped, and filters on columns still prune files.
+    fn with_canonical_nans(&self, expr: Expr) -> Expr {
+        let may_create_nan = match &expr {
+            Expr::BinaryExpr(binary) => binary.op.is_numerical_operators(),
+            Expr::Negative(_) => true,
+            Expr::ScalarFunction(call) => NAN_SOURCES.contains(&call.name()),
+            _ => false,
+        };
+        if !may_create_nan || !self.has_type(&expr, &DataType::Float64) {
+            return expr;
+        }
+        let canonical = from_kernel("canonical_nans", [DataType::Float64], DataType::Float64, |[values]| {
+            Ok(engine_rows::canonical_nans(values))
+        });
+        canonical.call(vec![expr])
+    }
+}

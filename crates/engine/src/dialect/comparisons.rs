@@ -1,0 +1,159 @@
+//! The operands of comparisons: which types may meet, and how they are converted first.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
+use engine_rows::{is_text, sql_name};
+use query_wire::{Cause, Fault};
+
+use crate::dialect::times::{interval_key, is_interval, with_seconds};
+use crate::dialect::udf::from_kernel;
+use crate::fault::failed;
+
+/// An expression with its type.
+#[derive(Clone)]
+pub(super) struct Operand {
+    pub(super) expr: Expr,
+    /// `Null` if it is not known. `DataFusion` reports the cause later.
+    pub(super) data_type: DataType,
+}
+
+/// Types of different families are never comparable. `DataFusion` would take a number for days since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Family {
+    DateTime,
+    TimeOfDay,
+    Interval,
+    Boolean,
+    Number,
+}
+
+impl Family {
+    /// `None` for strings, which are parsed as the other operand's type, and for NULL and nested types.
+    fn of(data_type: &DataType) -> Option<Family> {
+        match data_type {
+            DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => Some(Family::DateTime),
+            DataType::Time32(_) | DataType::Time64(_) => Some(Family::TimeOfDay),
+            DataType::Boolean => Some(Family::Boolean),
+            _ if is_interval(data_type) => Some(Family::Interval),
+            _ if data_type.is_numeric() => Some(Family::Number),
+            _ => None,
+        }
+    }
+
+    fn hint(self) -> &'static str {
+        match self {
+            Family::DateTime => {
+                "quote a date, as in '2026-01-01', or convert Unix seconds with to_timestamp(1767225600)"
+            }
+            Family::TimeOfDay => "quote a time of day, as in '09:30:00'",
+            Family::Interval => "give the interval a unit, as in INTERVAL 15 MINUTE",
+            Family::Boolean | Family::Number => "write true or false",
+        }
+    }
+}
+
+impl Operand {
+    pub(super) fn new(expr: Expr, schema: &DFSchema) -> Operand {
+        Operand { data_type: expr.get_type(schema).unwrap_or(DataType::Null), expr }
+    }
+
+    /// Converts it for a comparison with `other`.
+    pub(super) fn compared_with(&self, other: &Operand) -> Result<Expr> {
+        self.ensure_comparable(other)?;
+        if is_interval(&self.data_type) || (is_text(&self.data_type) && is_interval(&other.data_type)) {
+            return Ok(interval_key(self.expr.clone(), &self.data_type));
+        }
+        // `DataFusion` would parse it as nanoseconds, which end in the year 2262.
+        if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &self.expr
+            && let DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _) = other.data_type
+        {
+            return Ok(cast(lit(with_seconds(text)), other.data_type.clone()));
+        }
+        // `DataFusion` would round the double to a decimal, and fail at a NaN or a large value.
+        if self.data_type.is_decimal() && other.data_type.is_floating() && other.as_exact_decimal().is_none()
+        {
+            return Ok(cast(self.expr.clone(), DataType::Float64));
+        }
+        Ok(self.combined_with(other))
+    }
+
+    /// Converts it for arithmetic with `other`.
+    pub(super) fn combined_with(&self, other: &Operand) -> Expr {
+        // A date would stay a date, and lose the interval's hours.
+        if self.data_type == DataType::Date32 && is_interval(&other.data_type) {
+            return cast(self.expr.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
+        }
+        match self.as_exact_decimal() {
+            Some(exact) if other.data_type.is_decimal() => exact,
+            _ => self.expr.clone(),
+        }
+    }
+
+    pub(super) fn ensure_comparable(&self, other: &Operand) -> Result<()> {
+        match conflict(&self.data_type, &other.data_type) {
+            Some(family) => {
+                let message = format!("cannot compare {} with {}", self.describe(), other.describe());
+                Err(failed(Fault::new(Cause::Query, message).hint(family.hint())))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns a double literal as the decimal that was typed, which is its shortest representation.
+    fn as_exact_decimal(&self) -> Option<Expr> {
+        let Expr::Literal(ScalarValue::Float64(Some(number)), _) = self.expr else { return None };
+        let text = number.to_string();
+        let digits = u8::try_from(text.bytes().filter(u8::is_ascii_digit).count()).ok()?;
+        let scale = i8::try_from(text.split('.').nth(1).map_or(0, str::len)).ok()?;
+        (1..=18).contains(&digits).then(|| cast(lit(text), DataType::Decimal128(digits, scale)))
+    }
+
+    fn describe(&self) -> String {
+        let data_type = sql_name(&self.data_type);
+        match &self.expr {
+            Expr::Column(column) if column.relation.is_some() => format!("`{}` ({data_type})", column.name),
+            Expr::Literal(value, _) if self.data_type.is_numeric() => format!("{value} ({data_type})"),
+            _ => format!("a value of type {data_type}"),
+        }
+    }
+}
+
+/// Returns -1, 0 or 1 for the order of two nested values. `None` if they are not nested, or have no common type.
+pub(super) fn nested_order(left: &Operand, right: &Operand) -> Option<Expr> {
+    let common = common_nested_type(left, right)?;
+    let arguments = [left, right].map(|operand| cast(operand.expr.clone(), common.clone()));
+    let compare =
+        from_kernel("compare_nested", [common.clone(), common], DataType::Int64, |[left, right]| {
+            Ok(Arc::new(engine_rows::compare_nested(left, right)?))
+        });
+    Some(compare.call(arguments.into()))
+}
+
+pub(super) fn common_nested_type(left: &Operand, right: &Operand) -> Option<DataType> {
+    if !left.data_type.is_nested() || !right.data_type.is_nested() {
+        return None;
+    }
+    comparison_coercion(&left.data_type, &right.data_type)
+}
+
+/// If two types cannot be compared, returns the family whose literal was probably misspelled.
+fn conflict(left: &DataType, right: &DataType) -> Option<Family> {
+    match (left, right) {
+        (DataType::List(left), DataType::List(right)) => conflict(left.data_type(), right.data_type()),
+        (DataType::Struct(left), DataType::Struct(right)) => {
+            left.iter().zip(right).find_map(|(field, by_position)| {
+                let other = right.find(field.name()).map_or(by_position, |(_, by_name)| by_name);
+                conflict(field.data_type(), other.data_type())
+            })
+        }
+        _ => {
+            let (left, right) = Family::of(left).zip(Family::of(right))?;
+            (left != right).then_some(left.min(right))
+        }
+    }
+}
