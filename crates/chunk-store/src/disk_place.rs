@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use host::{Disk, File, Kind, if_there, is_unpublished, locked};
+use host::{Disk, File, Kind, OwnNames, if_there, is_unpublished, locked};
 
 use crate::error::Error;
 use crate::place::{Created, Dated, Place};
@@ -164,9 +164,15 @@ impl Place for DiskPlace {
     }
 
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        self.remove_own(directory, OwnNames(&["**"]))
+    }
+
+    fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         let directory = Path::new(directory);
         let removed = self.own().and_then(|disk| {
-            if_there(disk.remove_tree(directory))?;
+            if !disk.remove_own(directory, names)? {
+                disk.sync_all()?;
+            }
             // A power cut must not bring it back after its name was given to another.
             if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))
         });

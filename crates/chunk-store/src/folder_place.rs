@@ -67,6 +67,10 @@ impl Place for FolderPlace {
         self.whole.folders(&self.name(directory))
     }
 
+    fn remove_own(&self, directory: &str, names: host::OwnNames) -> Result<(), Error> {
+        self.whole.remove_own(&self.name(directory), names)
+    }
+
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
         self.whole.remove_folder(&self.name(directory))
     }

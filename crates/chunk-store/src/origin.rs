@@ -99,7 +99,8 @@ impl Origin {
     /// # Errors
     /// [`Error::Store`].
     pub fn forget_missing(&self, store: &Store) -> Result<(), Error> {
-        self.strays.iter().try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
+        let mut notes = self.strays.iter().filter(|name| host::OwnNames(&["%-#*"]).has_file(name));
+        notes.try_for_each(|name| store.place().remove(&format!("{TIMELINES}/{name}")))
     }
 
     /// Finds where a log continues after the chain. If the two do not fit, the store is read again, because a

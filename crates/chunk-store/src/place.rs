@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use host::OwnNames;
 
 use crate::error::Error;
 use crate::manifest::Manifest;
@@ -158,5 +159,28 @@ pub trait Place: fmt::Debug + Send + Sync {
             what: format!("remove {directory}: this store removes no folders"),
             is_transient: false,
         })
+    }
+
+    /// Removes the objects below a directory that have these names, and leaves all others.
+    ///
+    /// # Errors
+    /// Those of [`Place::remove_folder`].
+    fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
+        let join = |dir: &str, name: &str| format!("{dir}/{name}").trim_matches('/').to_owned();
+        let directory = directory.trim_end_matches('/');
+        let mut pending = vec![String::new()];
+        while let Some(relative) = pending.pop() {
+            let dir = join(directory, &relative);
+            if names.has_tree(&relative) {
+                self.remove_folder(&dir)?;
+                continue;
+            }
+            for name in self.list(&dir, "")?.iter().filter(|name| names.has_file(&join(&relative, name))) {
+                self.remove(&join(&dir, name))?;
+            }
+            let folders = self.folders(&dir)?.into_iter().map(|name| join(&relative, &name));
+            pending.extend(folders.filter(|folder| names.has_dir(folder)));
+        }
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ use std::{fmt, thread};
 use buckets::{Access, Away, Reason, Settings, Trust};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use host::OwnNames;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
 use url::Url;
@@ -181,14 +182,17 @@ impl RemotePlace {
     }
 
     /// Removes the objects that one listing of a folder shows, and returns whether it has shown any.
-    fn sweep(&self, directory: &str) -> Result<bool, Error> {
+    fn sweep(&self, directory: &str, own: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
         let list = async || {
             let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
             while let Some(object) =
                 self.bounded(0, found.try_next()).await?.filter(|_| names.len() < NAMES_MAX)
             {
-                names.push(object.location);
+                let relative = object.location.as_ref().strip_prefix(path.as_ref()).unwrap_or_default();
+                if own.has_file(relative.trim_start_matches('/')) {
+                    names.push(object.location);
+                }
             }
             Ok(names)
         };
@@ -339,8 +343,12 @@ impl Place for RemotePlace {
 
     /// It ends when a listing shows that the folder is empty.
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
+        self.remove_own(directory, OwnNames(&["**"]))
+    }
+
+    fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         for _ in 0..=SWEEPS_MAX {
-            if !self.sweep(directory)? {
+            if !self.sweep(directory, names)? {
                 return Ok(());
             }
         }

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{io, mem};
 
-use host::{DirLock, Disk, Entry, Kind, LockError, Lost};
+use host::{DirLock, Disk, Entry, Kind, LockError, Lost, OwnNames};
 
 use crate::catalogue::chunk_ref::{Places, ReadyChunk};
 use crate::catalogue::{Found, Staged};
@@ -339,8 +339,8 @@ impl OpenDir {
         let mut result = Ok(());
         for entry in self.disk.list(Path::new(layout::TRASH))? {
             let number = entry.name.to_str().and_then(layout::parse_set_aside_name).map(|(_, number)| number);
-            if number.is_some_and(|number| number > self.found_aside) {
-                // It was moved here by this run, whose task deletes it.
+            if number.is_none_or(|number| number > self.found_aside) {
+                // It is foreign, or was moved here by this run, whose task deletes it.
                 continue;
             }
             let removed = self.disk.remove_tree(&Path::new(layout::TRASH).join(&entry.name));
@@ -433,8 +433,9 @@ impl OpenDir {
 
 /// Locks a data directory and creates the hold's own directories in it.
 fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
-    let lock = disk.lock_tree(Path::new(layout::LOCK)).map_err(|error| lock_error(disk, shown, error))?;
     let failed = |error| Error::io(format!("opening the data directory {shown}"), error);
+    ensure_no_foreign_entries(disk).map_err(failed)?;
+    let lock = disk.lock_tree(Path::new(layout::LOCK)).map_err(|error| lock_error(disk, shown, error))?;
     for name in OWN_DIRS {
         make_own_dir(disk, Path::new(name)).map_err(failed)?;
     }
@@ -445,6 +446,33 @@ fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
         );
     }
     Ok(lock)
+}
+
+/// Fails if a directory that has never been a hold has foreign entries where a hold deletes or overwrites.
+fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
+    let kind = |name: &str| host::if_there(disk.stat(Path::new(name))).map(|stat| Some(stat?.kind));
+    if kind(layout::QUARANTINE)?.is_some() {
+        return Ok(());
+    }
+    let mut foreign = Vec::new();
+    if disk.is_foreign_lock(Path::new(layout::LOCK))? {
+        foreign.push(PathBuf::from(layout::LOCK));
+    }
+    for (dir, names) in [
+        (layout::STAGING, OwnNames(&["0x%/**"])),
+        (layout::TRASH, OwnNames(&["0x%-#/**"])),
+        (layout::CATALOGUE, OwnNames(&["snapshot*", "journal*", "names", "mounts"])),
+    ] {
+        if kind(dir)? == Some(Kind::Dir) {
+            foreign.extend(disk.foreign_entries(Path::new(dir), names)?);
+        }
+    }
+    let Some(path) = foreign.first() else { return Ok(()) };
+    let reason = format!(
+        "a hold did not create {}, and needs that place: move it, or choose another directory",
+        path.display()
+    );
+    Err(io::Error::new(io::ErrorKind::AlreadyExists, reason))
 }
 
 /// Creates one of the hold's own directories. Anything else that is in its place is moved aside.

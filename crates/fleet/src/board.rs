@@ -387,7 +387,11 @@ impl Board {
         let directory = format!("{SHARES}/{:020}", old.number);
         // The shares of planners that lost the race are there as well.
         let beside = self.place().list(&directory, "").unwrap_or_default();
-        let all = beside.iter().map(|name| format!("{directory}/{name}")).chain(names(&old));
+        let all = beside
+            .iter()
+            .filter(|name| host::OwnNames(&["*-%.json"]).has_file(name))
+            .map(|name| format!("{directory}/{name}"))
+            .chain(names(&old));
         let gone = all.filter(|name| !kept.contains(name));
         if gone.map(|name| self.place().remove(&name)).all(|removed| removed.is_ok()) {
             drop(self.place().remove(&plan_name(old.number)));

@@ -12,6 +12,7 @@
 //! | [`Scheduling`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
 //! | [`memory_limits`], [`tune_allocator`] | how much memory the process may have, and how much freed memory it keeps |
+//! | [`OwnNames`] | tells a program's files from foreign ones |
 //! | [`make_private`] | keeps other users out of a directory |
 //! | [`mount_point`] | where the file system of a path is mounted |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
@@ -45,7 +46,8 @@ pub use limits::{
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
 pub use memory::{MemoryLimits, memory_limits};
 pub use mutex::locked;
-pub use private::make_private;
+pub use own_names::OwnNames;
+pub use private::{make_private, restrict_like};
 pub use publish::is_unpublished;
 pub use real::is_of_stranger;
 pub use scheduling::Scheduling;
@@ -68,6 +70,7 @@ mod mapped;
 mod media;
 mod memory;
 mod mutex;
+mod own_names;
 mod paths;
 mod private;
 mod publish;

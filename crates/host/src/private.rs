@@ -17,3 +17,13 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
     let private = mode & if mode & FOR_GROUP == FOR_GROUP { 0o7770 } else { 0o7700 };
     if private == mode { Ok(()) } else { fs::set_permissions(dir, Permissions::from_mode(private)) }
 }
+
+/// Takes from a directory each permission for its group and for others that `original` lacks.
+///
+/// # Errors
+/// If one of them does not exist, or `dir` needs a change and belongs to another user.
+pub fn restrict_like(dir: &Path, original: &Path) -> io::Result<()> {
+    let mode = fs::metadata(dir)?.permissions().mode() & 0o7777;
+    let restricted = mode & (fs::metadata(original)?.permissions().mode() | 0o7700);
+    if restricted == mode { Ok(()) } else { fs::set_permissions(dir, Permissions::from_mode(restricted)) }
+}

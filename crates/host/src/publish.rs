@@ -23,7 +23,8 @@ type Rename = fn(&Disk, &Path, &Path) -> io::Result<()>;
 ///
 /// The owner of the directory removes such files when it starts, while nothing is published.
 pub fn is_unpublished(name: &OsStr) -> bool {
-    name.as_bytes().starts_with(UNPUBLISHED_PREFIX.as_bytes())
+    let number = name.as_bytes().strip_prefix(UNPUBLISHED_PREFIX.as_bytes());
+    number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
 }
 
 impl Disk {

@@ -423,10 +423,12 @@ fn journal_room(bytes_max: u64) -> u64 {
     (bytes_max / JOURNAL_SHARE).min(JOURNAL_BYTES_MAX)
 }
 
-/// Returns the names of all entries. The lock and the journal have names of another length.
+/// Returns the names of all entries. The lock, the journal and foreign files have other names.
 fn entry_names(disk: &Disk) -> io::Result<Vec<String>> {
     let names = disk.list(Path::new(""))?.into_iter().filter_map(|found| found.name.into_string().ok());
-    Ok(names.filter(|name| name.len() == NAME_LEN).collect())
+    Ok(names
+        .filter(|name| name.len() == NAME_LEN && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .collect())
 }
 
 #[cfg(test)]

@@ -109,6 +109,7 @@ impl Log {
 
     fn open_as(disk: &Disk, clock: &Clock, options: Options, may_follow: bool) -> Result<Log, Error> {
         options.validate()?;
+        ensure_no_foreign_files(disk)?;
         let lock = ownership::lock(disk)?;
         if !may_follow && ownership::is_follower(disk)? {
             return Err(Error::Follower { path: disk.root().to_owned() });
@@ -513,6 +514,25 @@ impl Drop for Inner {
     fn drop(&mut self) {
         drop(self.close());
     }
+}
+
+/// Fails if a directory that has never been a log has a file that a new log would overwrite.
+fn ensure_no_foreign_files(disk: &Disk) -> Result<(), Error> {
+    let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
+    // A new log creates this directory before any of these files has content.
+    if exists("transid")? || !matches!(read_parameters(disk), Err(Error::NotALog { .. })) {
+        return Ok(());
+    }
+    let mut foreign = disk.is_foreign_lock(Path::new("LOCK"))?.then_some("LOCK");
+    for name in ["tail", "marks", "fetched"] {
+        if exists(name)? {
+            foreign = Some(name);
+        }
+    }
+    let Some(name) = foreign else { return Ok(()) };
+    let message =
+        format!("{} is no file of a log, and a new log would overwrite it", disk.root().join(name).display());
+    Err(std::io::Error::new(std::io::ErrorKind::AlreadyExists, message).into())
 }
 
 /// The parameters of the log that is there, or of the one that is created now.

@@ -206,8 +206,8 @@ fn a_directory_is_all_or_nothing_whatever_call_fails() {
 #[test]
 fn a_file_that_is_renamed_without_a_sync_is_caught() {
     let publish = |disk: &Disk| {
-        put(disk, "dir/.unpublished-x", &NEW);
-        disk.replace(path("dir/.unpublished-x"), path("dir/file"))?;
+        put(disk, "dir/.unpublished-999", &NEW);
+        disk.replace(path("dir/.unpublished-999"), path("dir/file"))?;
         disk.sync_dir(path("dir"))
     };
     assert_caught(&cut_at_the_end(with_old_file, publish, judge_file), "neither the old nor the new");
@@ -216,8 +216,8 @@ fn a_file_that_is_renamed_without_a_sync_is_caught() {
 #[test]
 fn a_rename_without_a_sync_of_the_directory_is_caught() {
     let publish = |disk: &Disk| {
-        put(disk, "dir/.unpublished-x", &NEW).sync()?;
-        disk.replace(path("dir/.unpublished-x"), path("dir/file"))
+        put(disk, "dir/.unpublished-999", &NEW).sync()?;
+        disk.replace(path("dir/.unpublished-999"), path("dir/file"))
     };
     assert_caught(&cut_at_the_end(with_old_file, publish, judge_file), "the new one was acknowledged");
 }

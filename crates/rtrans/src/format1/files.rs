@@ -106,8 +106,8 @@ pub(crate) fn list_dirs(files: &Files) -> Result<Dirs, Error> {
     let mut hidden = Vec::new();
     for entry in files.disk.list(Path::new(""))? {
         let Some(name) = entry.name.to_str() else { continue };
-        if let Some(number) = name.strip_prefix(TRIMMED_PREFIX) {
-            hidden.extend(number_of::<u32>(number).filter(|_| entry.kind == Kind::File));
+        if let Some(number) = name.strip_prefix(TRIMMED_PREFIX).and_then(number_of::<u32>) {
+            hidden.extend((entry.kind == Kind::File).then_some(number));
             dirs.trimmed.push(PathBuf::from(name));
         } else if let (Some(number), Kind::Dir) = (number_of(name), entry.kind) {
             dirs.numbers.push(number);
@@ -118,16 +118,19 @@ pub(crate) fn list_dirs(files: &Files) -> Result<Dirs, Error> {
     Ok(dirs)
 }
 
-/// Removes a directory that a trim has renamed.
+/// Removes a directory that a trim has renamed or marked. Foreign files in it stay, and so does its marker then.
 pub(crate) fn remove_trimmed(disk: &Disk, trimmed: &Path) -> Result<(), Error> {
+    const OWN: host::OwnNames = host::OwnNames(&["data.#", "index.#"]);
     let number = trimmed.to_str().and_then(|name| number_of(name.strip_prefix(TRIMMED_PREFIX)?));
-    if let (Some(dir), Kind::File) = (number, disk.stat(trimmed)?.kind)
-        && if_there(disk.stat(&dir_path(dir)))?.is_some()
-    {
-        disk.remove_tree(&dir_path(dir))?;
-        disk.sync_dir(Path::new(""))?;
+    if let (Some(dir), Kind::File) = (number, disk.stat(trimmed)?.kind) {
+        if disk.remove_own(&dir_path(dir), OWN)? {
+            disk.sync_dir(Path::new(""))?;
+            disk.remove_file(trimmed)?;
+        }
+    } else {
+        disk.remove_own(trimmed, OWN)?;
     }
-    Ok(disk.remove_tree(trimmed)?)
+    Ok(())
 }
 
 /// Returns the files of one kind in a directory, lowest first. A directory that was removed in the meantime

@@ -57,15 +57,13 @@ impl Scratch {
         Scratch::new(bytes_max, None)
     }
 
-    /// Returns room with at most this much in memory, and the rest in a directory. Removes the files that an
+    /// Returns room with at most this much in memory, and the rest in a directory. Removes the numbered files that an
     /// earlier process has left there, so the directory must serve no other purpose.
     ///
     /// # Errors
     /// Those of the disk.
     pub fn on_disk(disk: Disk, memory_bytes_max: u64) -> io::Result<Scratch> {
-        for entry in disk.list(Path::new(""))? {
-            disk.remove_file(Path::new(&entry.name))?;
-        }
+        disk.remove_own(Path::new(""), host::OwnNames(&["#"]))?;
         Ok(Scratch::new(memory_bytes_max, Some(disk)))
     }
 

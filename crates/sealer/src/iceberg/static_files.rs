@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use chunk_store::{Error, Store};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
 use crate::iceberg::dataset::SealedTables;
@@ -42,9 +43,16 @@ pub struct IcebergFiles {
 /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
 pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
     let dataset = SealedTables::of(store).look()?;
-    let location = store.url().trim_end_matches('/');
+    // Iceberg's locations are paths after a scheme, and readers do not decode them.
+    let location = &*percent_decode_str(store.url().trim_end_matches('/')).decode_utf8_lossy();
     let mut written = Vec::new();
     for table in dataset.tables() {
+        if is_foreign(store, table)? {
+            let what = format!(
+                "{location}/{FOLDER}/{table} is an Iceberg table that Loghold did not write: move it"
+            );
+            return Err(Error::Store { what, is_transient: false });
+        }
         let mut manifests = IcebergManifests::default();
         let missing = manifests.footers.missing(table, &dataset);
         manifests.footers.add(dataset.footers(table, store, &missing)?);
@@ -56,7 +64,12 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
         }
         described.objects.retain(|(name, _)| *name != described.metadata_name);
         for (name, bytes) in described.objects {
-            store.place().put_new(&name, bytes)?;
+            if store.url().contains('%') {
+                // Earlier releases wrote these files with the encoded location.
+                store.place().put(&name, bytes)?;
+            } else {
+                store.place().put_new(&name, bytes)?;
+            }
         }
         let version = dataset.sequence;
         let metadata = format!("{dir}/metadata/v{version}.metadata.json");
@@ -78,7 +91,7 @@ pub(crate) fn renew_iceberg(store: &Store, mark: u64) -> Result<bool, Error> {
     for table in store.place().folders(FOLDER)? {
         let hint = store.place().get(&format!("{FOLDER}/{table}/metadata/{HINT}"), METADATA_BYTES_MAX)?;
         let version = hint.and_then(|bytes| str::from_utf8(&bytes).ok()?.parse::<u64>().ok());
-        if version.is_some_and(|version| version <= mark) {
+        if version.is_some_and(|version| version <= mark) && !is_foreign(store, &table)? {
             return write_iceberg(store).map(|_| true);
         }
     }
@@ -96,6 +109,9 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
             .ok()
     };
     for table in store.place().folders(FOLDER)? {
+        if is_foreign(store, &table)? {
+            continue;
+        }
         let dir = format!("{FOLDER}/{table}/metadata");
         let (listed, mut kept, mut newest) = (store.place().list_dated(&dir)?, HashSet::new(), None);
         for (name, time) in listed.iter().filter(|(name, _)| version(name) > Some(mark)) {
@@ -113,4 +129,11 @@ pub(crate) fn remove_old_iceberg(store: &Store, mark: u64) -> Result<(), Error> 
         }
     }
     Ok(())
+}
+
+/// Returns whether another writer has table metadata here. Others put a UUID into the names of their manifest lists.
+fn is_foreign(store: &Store, table: &str) -> Result<bool, Error> {
+    let names = store.place().list(&format!("{FOLDER}/{table}/metadata"), "")?;
+    let has = |patterns| names.iter().any(|name| host::OwnNames(patterns).has_file(name));
+    Ok(has(&[HINT, "*.metadata.json"]) && !has(&["snap-#.avro"]))
 }

@@ -58,6 +58,10 @@ pub struct Keeper {
     /// The records that an unfinished erasure has found to be gone, by the id of their chunk. Its next try does not read
     /// those chunks again, so that it ends in a store that fails now and then.
     gone: HashMap<String, Vec<u64>>,
+    /// How many bytes merges and erasures may still write.
+    write_budget: u64,
+    /// The size of the rewrite that did not fit into the budget.
+    deferred_bytes: Option<u64>,
 }
 
 /// The result of a step.
@@ -104,6 +108,8 @@ impl Keeper {
             apart,
             pin,
             gone,
+            write_budget: u64::MAX,
+            deferred_bytes: None,
         }
     }
 
@@ -118,6 +124,34 @@ impl Keeper {
         if self.upkeep != *upkeep {
             (self.upkeep, self.expired_at) = (upkeep.clone(), None);
         }
+    }
+
+    /// Lets merges and erasures write about this many more bytes. By default there is no limit.
+    ///
+    /// A merge that does not fit is left for a later step. An erasure fails before the first chunk that does not fit, and
+    /// its next call continues there.
+    pub fn limit_writes(&mut self, bytes: u64) {
+        self.write_budget = bytes;
+        self.deferred_bytes = None;
+    }
+
+    /// Returns the size of the rewrite that the last [limit](Keeper::limit_writes) has stopped, if any.
+    pub fn deferred_bytes(&self) -> Option<u64> {
+        self.deferred_bytes
+    }
+
+    /// Deletes the replaced and expired files without waiting for the grace. Queries that are reading them fail.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`].
+    pub fn delete_dead_files(&mut self) -> Result<(), Error> {
+        self.guarded(|keeper| {
+            if keeper.chain.next_sequence() - 1 > keeper.chain.mark() {
+                keeper.begin_epoch(&[])?;
+            }
+            keeper.graces.note(&mut keeper.chain, &keeper.clock, Duration::ZERO)?;
+            keeper.graces.sweep(&keeper.chain, keeper.clock.monotonic(), Duration::ZERO).map(drop)
+        })
     }
 
     /// Does what is due, with one merge at most. Each kind of work is tried, even if another has failed.
@@ -177,7 +211,7 @@ impl Keeper {
         let done = self.catch_up().and_then(|()| work(self));
         if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
             let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
-            *self = Keeper { scratch: self.scratch.clone(), ..new };
+            *self = Keeper { scratch: self.scratch.clone(), write_budget: self.write_budget, ..new };
         }
         done
     }
@@ -318,8 +352,12 @@ impl Keeper {
         // Before the first epoch, the result would have no tier.
         let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
         let Some(merge) = failure.map_or(Ok(merge), Err)? else { return Ok(None) };
-        let chunks = live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
-        let mut runs = Run::split(chain, chunks)?;
+        let chunks: Vec<_> =
+            live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
+        if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {
+            return Ok(None);
+        }
+        let mut runs = Run::split(&self.chain, chunks)?;
         let [run] = runs.as_mut_slice() else {
             self.apart.extend(runs.iter().skip(1).filter_map(|run| Some(run.chunks.first()?.first_transid)));
             return Ok(Some(None));
@@ -351,6 +389,12 @@ impl Keeper {
             let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
             let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
             let is_hit = own.last() >= Some(&chunk.first_transid) && !is_gone;
+            if is_hit && !self.take_from_budget(chunk.bytes()) {
+                let size = quantity::show_bytes(chunk.bytes());
+                let what =
+                    format!("the store's disk has no space to rewrite a chunk of {size}: free that much");
+                return Err(Error::Store { what, is_transient: true });
+            }
             match if is_hit { self.rewrite(chunk, Without::Records(own))? } else { Some(0) } {
                 Some(erased) => (rest, rows) = (later, rows + erased),
                 None if races == RACES_MAX => return Err(overtaken("erasing rows")),
@@ -361,6 +405,15 @@ impl Keeper {
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
         self.gone.clear();
         Ok(Erased { rows, epoch: self.chain.epoch() })
+    }
+
+    fn take_from_budget(&mut self, bytes: u64) -> bool {
+        if bytes > self.write_budget {
+            self.deferred_bytes = Some(bytes);
+            return false;
+        }
+        self.write_budget -= bytes;
+        true
     }
 
     /// Writes a chunk again without some rows, and returns how many it had. `None` if another writer was first.

@@ -304,8 +304,12 @@ pub(crate) fn reserve_directory(store: &Store, plan: &Plan, manifest: &mut Manif
     }
     let claim = format!("claims/{}", manifest.path);
     let id = Bytes::from(manifest.chunk.clone());
-    let is_taken = store.place().put_new(&claim, id.clone())? == Created::Before
-        && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|taken| taken != id);
+    // A sealer claims a directory before it writes there, so files without a claim are those of another archive.
+    let is_foreign = !store.place().list(&manifest.path, "")?.is_empty()
+        && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_none();
+    let is_taken = is_foreign
+        || (store.place().put_new(&claim, id.clone())? == Created::Before
+            && store.place().get(&claim, CLAIM_BYTES_MAX)?.is_some_and(|taken| taken != id));
     if let Some((blocks, _)) = manifest.path.rsplit_once('-').filter(|_| is_taken) {
         let own = manifest.chunk.get(..8).unwrap_or(&manifest.chunk);
         manifest.path = format!("{blocks}-{own}");

@@ -421,6 +421,10 @@ fn junk_in_the_data_directory_neither_stops_the_start_nor_is_touched() {
     hold.download_chunk(second.chunk(&world.origin, Said::Size)).unwrap();
     hold.wait_chunk(second.id(), PATIENCE).unwrap();
     assert_nothing_wrong(&hold, &[stock, second]);
+    hold.close();
+    for place in ["junk-0", "link", ".staging/link", ".trash/link", ".trash/fifo", ".catalogue/fifo"] {
+        assert!(root.join(place).exists(), "{place} is gone");
+    }
     assert_eq!(std::fs::read(outside.join("keep")).unwrap(), b"mine");
     assert_eq!(std::fs::read_dir(&outside).unwrap().count(), 1, "nothing is written through a link");
     assert!(root.join("junk-9999").exists());
