@@ -1,14 +1,17 @@
 """Several applications share a daemon, also behind the manual's nginx."""
 
+import contextlib
 import json
 import subprocess
 
 import boto3
 import pytest
 from botocore.exceptions import ClientError
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 from pyiceberg.catalog import load_catalog
 
 from hold import RUN_SECONDS_MAX, until
+from kafka_client import BROKER
 from manual import examples
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 
@@ -56,6 +59,9 @@ def test_kafkas_clients_have_the_same_patterns(idle: Daemon) -> None:
     assert kcat(SALES, "-Cet", "salaries").stdout == ""
     from_start = ("-Xauto.offset.reset=earliest", "-e", "-G")
     assert kcat(ADMIN, *from_start, "payroll", "salaries").stdout
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "token", "sasl.password": SALES}
+    with contextlib.closing(Consumer(BROKER | login | {"group.id": "payroll"})) as other, pytest.raises(KafkaException, match="GROUP_AUTHORIZATION_FAILED"):
+        other.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
     assert "authorization failed" in kcat(SALES, *from_start, "payroll", "orders").stderr
     assert kcat(SALES, *from_start, "reports", "orders").stdout.splitlines() == ['{"n":1}', '{"n":2}']
 

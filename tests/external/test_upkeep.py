@@ -124,3 +124,11 @@ def test_a_directory_with_epochs_of_each_format_opens_whole_and_goes_on(idle: Da
     seal_each(idle, "a", {"n": 19})
     assert column(idle, "default.a", "n") == [number for number in range(1, 20) if number != 5]
     idle.run("store", "check", show(idle, "a")["store"])
+
+
+def test_pyiceberg_opens_static_metadata_in_a_directory_with_a_space(idle: Daemon) -> None:
+    idle.serve(*AT_ONCE, "--store", idle.place / "my tablés")
+    seal_each(idle, "a", {"n": 1}, {"n": 2})
+    [table] = idle.run("store", "iceberg", show(idle, "a")["store"], "-o", "json").json()
+    count = "import sys; from pyiceberg.table import StaticTable; print(len(StaticTable.from_metadata(sys.argv[1]).scan().to_arrow()))"
+    assert subprocess.check_output([sys.executable, "-c", count, table["metadata"]], env=idle.environment, timeout=RUN_SECONDS_MAX) == b"2\n"

@@ -258,12 +258,22 @@ impl BatchWriter {
         true
     }
 
+    /// Extends the batch over an offset without a record. A batch may have only such offsets, as after a compaction.
+    /// Returns false, and changes nothing, if the offset is too far from the first.
+    pub fn skip(&mut self, offset: i64) -> bool {
+        let (first_offset, _) = *self.first.get_or_insert((offset, -1));
+        let Ok(span) = i32::try_from(offset - first_offset) else { return false };
+        self.bytes.resize(self.bytes.len().max(HEAD_BYTES), 0);
+        self.span = span;
+        true
+    }
+
     /// Returns how many bytes it has.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Returns whether it has no record.
+    /// Returns whether it covers no offset.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()
     }

@@ -313,6 +313,11 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the free bytes, which every append takes from",
     },
     Allowed {
+        file: "crates/streams/src/stream/dead_files.rs",
+        kinds: &[Locks],
+        reason: "the last measurement, which the status reads",
+    },
+    Allowed {
         file: "crates/streams/src/stream/deaths.rs",
         kinds: &[Locks],
         reason: "the jobs of one table, which run on several threads",

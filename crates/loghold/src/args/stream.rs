@@ -48,7 +48,7 @@ Example:
 const ERASE_HELP: &str = "\
 Without --where, the input has values of the column _record: one on each line, or as `loghold query` prints them with -o json, jsonl or raw.
 
-The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. The log loses these records and all earlier ones, as soon as its consumers have read them. `loghold stream show` has the progress.
+The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. Consumers skip the records at once. The log deletes them with all earlier ones, as soon as its consumers have passed them. `loghold stream show` has the progress.
 
 Before you repeat an erasure after a take-over or a restore, run the query again. The number of a record that was lost goes to another one.
 
@@ -224,18 +224,7 @@ pub(crate) enum StreamCommand {
     },
     /// Erase some records from the table, the store and the log
     #[command(after_help = ERASE_HELP)]
-    Erase {
-        #[command(flatten)]
-        stream: NamedStream,
-        /// Erase the rows for which this SQL is true [default: the records whose numbers are on stdin]
-        #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
-        condition: Option<String>,
-        /// Do not ask first
-        #[arg(short, long)]
-        yes: bool,
-        #[command(flatten)]
-        server: ServerArguments,
-    },
+    Erase(EraseArguments),
     /// Seal lost files again from the log, and give up the rest and damaged records, so that the table answers
     AcceptLoss {
         #[command(flatten)]
@@ -273,6 +262,23 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct EraseArguments {
+    #[command(flatten)]
+    pub(crate) stream: NamedStream,
+    /// Erase the rows for which this SQL is true [default: the records whose numbers are on stdin]
+    #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
+    pub(crate) condition: Option<String>,
+    /// Show how many rows are selected and some of them, and erase nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask first
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) server: ServerArguments,
 }
 
 #[derive(Debug, Args)]

@@ -101,6 +101,10 @@ impl Place {
         match settings.given.data_dir.as_slice() {
             [] => {
                 let path = std::env::temp_dir().join(format!("loghold-demo-{}", std::process::id()));
+                if path.exists() {
+                    let message = format!("{} exists, and the demo would delete it", path.display());
+                    return Err(Failure::usage(message).hint("name an empty directory with --data-dir"));
+                }
                 Ok(Place { path, is_kept: arguments.keep })
             }
             [path] => {

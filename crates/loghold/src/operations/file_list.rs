@@ -77,7 +77,7 @@ pub(crate) fn sweep(hold: &Hold, data_dirs: &[PathBuf]) {
         let leases = hold.leases();
         for entry in entries {
             let is_held = leases.iter().any(|status| *format!("{}.json", status.lease.name) == *entry.name);
-            if !is_held {
+            if !is_held && host::OwnNames(&["with-#-%.json"]).has_file(&entry.name.to_string_lossy()) {
                 drop(disk.remove_file(&lists.join(&entry.name)));
             }
         }

@@ -127,9 +127,17 @@ pub(crate) fn of_other_version(error: &serde_json::Error) -> Failure {
 pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     let disk = host::Disk::open(dir)?;
     for name in [SOCKET, EARLIER_SOCKET] {
-        host::if_there(disk.remove_file(Path::new(name)))?;
+        remove_socket(&disk, name)?;
     }
     with_short_path(dir, |path| UnixListener::bind(path))
+}
+
+/// A regular file of that name is foreign, and stays.
+pub(crate) fn remove_socket(disk: &host::Disk, name: &str) -> io::Result<()> {
+    match host::if_there(disk.stat(Path::new(name)))? {
+        Some(stat) if stat.kind == host::Kind::Other => disk.remove_file(Path::new(name)),
+        _ => Ok(()),
+    }
 }
 
 fn connect(dir: &Path) -> io::Result<UnixStream> {

@@ -28,6 +28,9 @@ pub(crate) struct StreamsReport {
     /// How long the oldest change has waited that is not in the bucket. Null if the store is a directory.
     #[serde(default)]
     pub(crate) journal_behind_ms: Option<u64>,
+    /// Settings that may not do what the operator expects. They do not affect health.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
     pub(crate) streams: Vec<StreamRow>,
 }
 
@@ -49,6 +52,8 @@ pub(crate) struct StreamRow {
     pub(crate) lag_ms: Option<u64>,
     /// The size of its files in the store.
     pub(crate) bytes: u64,
+    /// The size of the replaced and expired files that wait for deletion. Null if the store is a bucket.
+    pub(crate) pending_deletion_bytes: Option<u64>,
     /// How many chunks these files are in.
     pub(crate) chunks: usize,
     /// How many values are in no column, but in `_rest` or `_raw`.
@@ -89,6 +94,7 @@ impl StreamRow {
             last_hour,
             unsealed,
             waits,
+            dead_bytes,
             bytes,
             chunks,
             misfits,
@@ -107,6 +113,7 @@ impl StreamRow {
             bytes,
             chunks,
             misfits,
+            pending_deletion_bytes: dead_bytes,
             consumer_count: consumers,
             slowest_consumer: slowest.into_iter().next().map(ConsumerReport::from),
         }

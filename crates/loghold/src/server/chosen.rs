@@ -139,6 +139,21 @@ impl Chosen {
         QueryLimits { at_once: given.queries, memory, time: given.query_time }
     }
 
+    /// Returns the warnings about options that cover less than their names suggest.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let buckets = &self.arguments.bucket;
+        if self.arguments.http_token.is_some() && self.arguments.keys.is_none() && !buckets.is_empty() {
+            warnings.push("--http-token does not protect the port for engines (--s3), so every user of this machine can read all tables: add --keys".to_owned());
+        }
+        if self.settings.given.limit_rate.is_some()
+            && buckets.iter().any(|bucket| bucket.url.scheme() != "file")
+        {
+            warnings.push("--limit-rate limits chunk downloads, and not the bucket cache".to_owned());
+        }
+        warnings
+    }
+
     pub(super) fn scheme(&self) -> &'static str {
         if self.arguments.tls_cert.is_some() { "https" } else { "http" }
     }

@@ -173,6 +173,7 @@ impl Daemon {
                     .map_or_else(|| own.to_string(), |named| named.to_string())
             }),
             needs_key: now.chosen.arguments.keys.is_some(),
+            warnings: now.chosen.warnings(),
             waits_for_bucket: all.holds_answers(),
             journal_behind_ms: all.journal_behind().map(quantity::milliseconds),
             streams: all.named().iter().map(|stream| StreamRow::of(stream, &site.namespace)).collect(),

@@ -106,6 +106,12 @@ pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
 
 fn start(runtime: &Runtime) -> Outcome<Exit> {
     let chosen = Arc::new(Chosen::read()?);
+    if let Some(location) = &chosen.location {
+        location.ensure_no_foreign_entries()?;
+    }
+    for warning in chosen.warnings() {
+        tracing::warn!("{warning}");
+    }
     let (may_stand_by, mut stood_by) =
         match standby::wait(&chosen, runtime, |sockets| report(&chosen, sockets)) {
             Err(failure) => return standby::after_failure(failure, None, (&chosen, runtime)),

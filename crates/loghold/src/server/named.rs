@@ -80,6 +80,10 @@ impl Location {
         Ok(Some(location))
     }
 
+    pub(super) fn ensure_no_foreign_entries(&self) -> Outcome<()> {
+        Ok(streams::ensure_no_foreign_entries(&self.dir, self.store.is_none())?)
+    }
+
     pub(super) fn store_url(&self) -> Outcome<Url> {
         let own = || directory_url(&self.dir.join(Site::STORE).to_string_lossy()).map_err(Failure::usage);
         self.store.clone().map_or_else(own, Ok)

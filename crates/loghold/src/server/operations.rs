@@ -29,7 +29,7 @@ use crate::operations::bundle::Gathering;
 use crate::operations::get::Getting;
 use crate::operations::looking::Looking;
 use crate::operations::operation::Operation;
-use crate::operations::owner::{SOCKET, listen, of_other_version, store_variables};
+use crate::operations::owner::{SOCKET, listen, of_other_version, remove_socket, store_variables};
 use crate::operations::taking::Taking;
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{Until, end_of};
@@ -73,7 +73,7 @@ impl Operations {
 
     /// Removes the socket. If it stays, nobody answers there, and the next `serve` removes it.
     pub(super) fn forget(data_dir: &Path) {
-        let _stays = Disk::open_existing(data_dir).and_then(|disk| disk.remove_file(SOCKET.as_ref()));
+        let _stays = Disk::open_existing(data_dir).and_then(|disk| remove_socket(&disk, SOCKET));
     }
 
     async fn answer(

@@ -131,6 +131,22 @@ impl Rights {
             || (streams.site().is_some_and(|site| site.namespace == namespace) && table.is_none_or(is_own))
     }
 
+    /// Returns whether the consumer of a Kafka group has positions, but none in a stream that this token may read.
+    ///
+    /// Such a group belongs to others. A member would lock their clients out, and one commit would allow joining. It
+    /// blocks the thread.
+    pub(super) fn is_group_of_others(&self, streams: &Streams, consumer: &str) -> bool {
+        if self.has(Scope::Read) || !streams::is_of_group(consumer) {
+            return false;
+        }
+        let has_position = |stream: &streams::Stream| {
+            stream.reader().is_ok_and(|log| matches!(log.consumer_status(consumer), Ok(Some(_))))
+        };
+        let (own, others): (Vec<_>, Vec<_>) =
+            streams.named().into_iter().partition(|stream| self.has_for(Scope::Read, stream.name()));
+        !own.iter().any(has_position) && others.iter().any(has_position)
+    }
+
     /// Returns whether it may know of a stream.
     pub(super) fn sees(&self, stream: &str) -> bool {
         self.has_for(Scope::Append, stream) || self.has_for(Scope::Read, stream)

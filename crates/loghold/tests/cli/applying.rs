@@ -281,10 +281,11 @@ fn the_list_of_a_killed_run_goes_with_the_next_apply() {
     let mut sealed = Sealed { program: &program, last: None };
     sealed.seal(0, 9, &[]);
     // The state that a killed `with` leaves once its lease has expired.
-    program.write("data/.lists/with-gone.json", "[]");
+    program.write("data/.lists/with-7-19b76daa800.json", "[]");
+    program.write("data/.lists/mine.json", "[]");
     let run = program.run(&["apply", "--from", &sealed.url()]);
     assert_eq!(run.code, 0, "{run:?}");
-    assert_eq!(names_in(&program.path("data/.lists")), [""; 0]);
+    assert_eq!(names_in(&program.path("data/.lists")), ["mine.json"]);
 }
 
 #[test]

@@ -128,6 +128,60 @@ fn sql_sees_only_the_tables_of_its_token() {
     server.query("SELECT 1").token(ADMIN).header("Origin", "http://example.com").expect(403);
 }
 
+#[test]
+fn no_error_names_a_stream_that_the_token_cannot_see() {
+    let server = with_tokens(&format!("{ADMIN}\n{WRITER} administer=pay_*\n"));
+    server.post("Pay-Roll", "{}").token(ADMIN).expect(201);
+    for request in [
+        server.post("pay_roll", "{}"),
+        server.get("/v1/streams/pay_roll"),
+        server.get("/v1/streams/pay_roll/records"),
+        server.request("DELETE", "/v1/streams/pay_roll"),
+        server.request("POST", "/pay_roll/_doc").body("{}"),
+        server.query("FROM pay_roll"),
+    ] {
+        let response = request.token(WRITER).send();
+        assert!(response.status >= 400 && !response.text().contains("Pay-Roll"), "{}", response.text());
+    }
+}
+
+#[test]
+fn an_http_consumer_cannot_capture_the_kafka_group_of_another_team() {
+    let server = with_tokens(&format!("{ADMIN}\n{READER} read=orders\n"));
+    for stream in ["orders", "payroll"] {
+        server.post(stream, "{}").token(ADMIN).expect(201);
+    }
+    let commit = |stream, group| {
+        server.request("PUT", &format!("/v1/streams/{stream}/consumers/kafka.{group}?position=1"))
+    };
+    commit("payroll", "etl").token(ADMIN).expect(200);
+    commit("orders", "etl").token(READER).expect(403);
+    server.get("/v1/streams/orders/records?consumer=kafka.etl").token(READER).expect(403);
+    commit("orders", "reports").token(READER).expect(200);
+}
+
+#[test]
+fn tokens_without_keys_get_a_warning_and_keys_close_the_catalog() {
+    let mut server = with_tokens(ADMIN);
+    assert_contains(server.log(), "add --keys");
+    assert_contains(server.run("status --check --token-file tokens").stdout, "add --keys");
+    server.write("keys", "reader:a-secret-of-enough-letters");
+    server.restart("--http-token tokens --keys keys");
+    assert!(!server.run("status --token-file tokens").stdout.contains("--keys"));
+    server.catalog_tables("").expect(401);
+}
+
+#[test]
+fn a_rejected_catalog_login_has_an_oauth_error_body() {
+    let mut server = TestServer::stopped();
+    server.write("keys", "reader:a-secret-of-enough-letters");
+    server.restart("--keys keys");
+    let form = "grant_type=client_credentials&client_id=reader&client_secret=wrong";
+    let error = server.catalog("POST", "/v1/oauth/tokens").body(form).expect(401).json();
+    assert_eq!(error["error"], "invalid_client");
+    assert!(error["error_description"].is_string());
+}
+
 fn with_tokens(tokens: &str) -> TestServer {
     let mut server = TestServer::stopped();
     server.write("tokens", tokens);

@@ -1,5 +1,7 @@
 //! Backups, restores and copies of a data directory.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
@@ -128,4 +130,24 @@ fn a_restored_directory_reports_what_it_lacks_and_keeps_both_histories() {
     server.restart(&format!("{options} --take-over"));
     assert_eq!(server.column("orders", "n"), json!([1, 2, 3]));
     assert_eq!(server.column("later", "n"), json!([7]));
+}
+
+#[test]
+fn a_backup_is_no_more_readable_than_its_original() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("a", [1]);
+    let mode = |path: &str| server.path(path).metadata().unwrap().permissions().mode() & 0o777;
+    let create_public = |path: &str| {
+        fs::create_dir_all(server.path(path)).unwrap();
+        fs::set_permissions(server.path(path), Permissions::from_mode(0o755)).unwrap();
+    };
+    for target in ["first", "second", "log-copy"] {
+        create_public(target);
+    }
+    server.run("backup data first");
+    server.run("log --log data/streams/a/log backup log-copy");
+    assert_eq!(["first", "log-copy"].map(mode), [0o700; 2]);
+    create_public("data");
+    server.run("backup data second");
+    assert_eq!(["second", "second/streams", "second/store"].map(mode), [0o755, 0o700, 0o700]);
 }

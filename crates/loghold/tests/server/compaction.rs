@@ -36,3 +36,23 @@ fn compaction_reports_a_corrupt_file_as_missing() {
     server.wait_conditions(&[]);
     assert_eq!(server.rows("SELECT count(*) AS n FROM a"), json!([{"n": 18}]));
 }
+
+#[test]
+fn status_shows_the_bytes_that_wait_for_deletion_until_space_runs_short() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal("a", r#"{"n":1}{"n":2}"#);
+    let replaced = server.chunks("a").remove(0);
+    let size = server.show("a")["bytes"].as_u64();
+    server.erase("a", 1);
+    let pending = |server: &TestServer| server.show("a")["pending_deletion_bytes"].as_u64();
+    for _ in 0..2 {
+        wait_until("the replaced chunk is counted", || pending(&server) >= size);
+        assert_contains(server.run("status").stdout, "waiting for deletion");
+        server.restart("");
+    }
+    server.restart("--keep-free 900TiB");
+    wait_until("it is deleted within the grace period", || pending(&server) == Some(0));
+    assert!(!server.exists(&replaced));
+    server.erase("a", 2);
+    assert_eq!(server.column("a", "n"), json!([]));
+}

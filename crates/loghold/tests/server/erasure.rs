@@ -1,8 +1,10 @@
 //! Deletion of rows and of whole streams.
 
+use std::io::BufRead;
+
 use serde_json::{Value, json};
 
-use crate::harness::{SEAL_AT_ONCE, SECRET, TestServer, assert_contains, text, wait_until};
+use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, text, wait_until};
 
 #[test]
 fn an_erasure_selects_its_rows_by_a_condition() {
@@ -54,7 +56,7 @@ fn erased_values_leave_the_table_at_once_and_every_file_after_the_grace_period()
 
     let ids = server.run(&format!("query -o raw \"SELECT _record FROM a WHERE mail = '{SECRET}'\"")).stdout;
     let report = server.pipe(ids, "stream erase a --yes").exit(0).stdout;
-    for words in ["3 records from the table", "of the grace", "have read them: reader", "backups"] {
+    for words in ["3 records from the table", "of the grace", "have passed them: reader", "backups"] {
         assert_contains(&report, words);
     }
     assert_eq!(server.column("a", "n"), json!([1, 5]));
@@ -72,6 +74,107 @@ fn erased_values_leave_the_table_at_once_and_every_file_after_the_grace_period()
     server.append_numbers("a", [6]);
     assert_eq!(server.column("a", "_record"), json!([1, 5, 6]));
     server.assert_healthy();
+}
+
+#[test]
+fn a_preview_counts_and_shows_the_rows_and_erases_nothing() {
+    let server = TestServer::start("");
+    server.append_numbers("a", 1..=100);
+    let question = server.fail(2, "stream erase a --where 'n > 80'");
+    let dry_run = server.run("stream erase a --where 'n > 80' --dry-run --yes").stdout;
+    for preview in [question, dry_run] {
+        for words in ["20 of 100 rows of default.a", "_record=81  n=81", "_record=100  n=100"] {
+            assert_contains(&preview, words);
+        }
+    }
+    let preview = server.pipe("7", "stream erase a --dry-run -o json").exit(0).json();
+    assert_eq!(
+        preview,
+        json!({"table": "default.a", "selected": 1, "rows": 100, "sample": ["_record=7  n=7"]})
+    );
+    server.pipe("101", "stream erase a --dry-run").exit(2);
+    assert_eq!(server.show("a")["rows"], 100);
+}
+
+#[test]
+fn a_date_compared_with_a_number_erases_nothing_and_the_hint_works() {
+    let server = TestServer::start("");
+    server.append("a", r#"{"day":"2025-01-05"}{"day":"2026-03-05"}"#);
+    for condition in ["day < 20260101", "day >= 2026-01-01"] {
+        assert_contains(
+            server.fail(2, &format!("stream erase a --yes --where '{condition}'")),
+            "'2026-01-01'",
+        );
+    }
+    server.run("stream erase a --yes --where \"day < '2026-01-01'\"");
+    assert_eq!(server.column("a", "_record"), json!([2]));
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn one_command_erases_more_than_a_million_rows() {
+    let server = TestServer::start("");
+    for _ in 0..11 {
+        server.append("a", "{}".repeat(100_000));
+    }
+    server.commit("a", "slow", 0);
+    server.run("stream erase a --yes --where '_record NOT IN (1, 1050000)'");
+    assert_eq!(server.column("a", "_record"), json!([1, 1_050_000]));
+    assert_eq!(server.record_ids("a"), json!([1, 1_050_000]));
+}
+
+#[test]
+fn readers_skip_an_erased_record_also_after_a_restart_and_in_a_backup() {
+    for keep_log in ["stream set a cleanup-policy=compact", "tail a --consumer slow"] {
+        let mut server = TestServer::start("");
+        server.append_numbers("a", [1]);
+        server.run(keep_log);
+        server.append("a", json!([{"n": 2}, {"password": SECRET}, {"n": 4}]).to_string());
+        server.erase("a", 3);
+        let check = |server: &TestServer| {
+            assert_eq!(server.record_ids("a"), json!([1, 2, 4]));
+            assert_eq!(server.run("tail a").stdout, "{\"n\":1}\n{\"n\":2}\n{\"n\":4}\n");
+            let events =
+                server.get("/v1/streams/a/records?from=3&follow").header("Accept", "text/event-stream");
+            let first = events.stream().lines().map(Result::unwrap).find(|line| line.starts_with("data:"));
+            assert_contains(first.unwrap(), r#""id":4"#);
+        };
+        check(&server);
+        server.restart("");
+        check(&server);
+        server.run("backup data copy");
+        server.restore("copy");
+        server.restart("");
+        check(&server);
+        server.request("POST", "/v1/streams/a/truncate?last=2&force").expect(409);
+        assert_eq!(server.append_numbers("a", [5]), 5);
+    }
+}
+
+#[test]
+fn a_directory_restored_from_before_an_erasure_does_not_serve_the_record() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.append_numbers("a", 1..=4);
+    server.commit("a", "slow", 0);
+    server.wait_sealed();
+    server.run("backup data copy --without-tables");
+    server.run("stream erase a --yes --where 'n % 2 = 0'");
+    server.restore("copy");
+    server.restart("--take-over");
+    assert_eq!(server.record_ids("a"), json!([1, 3]));
+}
+
+#[test]
+fn a_consumer_that_has_read_all_other_records_does_not_keep_an_erased_one_on_disk() {
+    let server = TestServer::start(SHORT_GRACE);
+    server.append("a", json!([{"n": 1}, {"password": SECRET}]).to_string());
+    server.commit("a", "mailer", 0);
+    server.erase("a", 2);
+    assert_eq!(server.run("tail a --consumer mailer").stdout, "{\"n\":1}\n");
+    wait_until("the erasure is finished", || server.show("a")["erasing"].is_null());
+    assert_eq!(server.files_with_secret("data"), [""; 0]);
+    server.append_numbers("a", [3]);
+    assert_eq!(server.run("tail a --consumer mailer").stdout, "{\"n\":3}\n");
 }
 
 #[test]

@@ -160,6 +160,20 @@ fn an_elasticsearch_handshake_names_the_product_and_creates_no_stream() {
     assert_eq!(server.streams(), json!([]));
 }
 
+#[test]
+fn a_truncation_forgets_only_the_idempotency_keys_of_its_records() {
+    let server = TestServer::start("--seal-after 1h");
+    let append = |key: u64| {
+        let request = server.request("POST", "/v1/streams/a/records?durability=os").body("{}");
+        request.header("Idempotency-Key", &key.to_string()).expect(201).json()["first"].take()
+    };
+    for key in 1..=1100 {
+        append(key);
+    }
+    server.request("POST", "/v1/streams/a/truncate?last=1099").expect(200);
+    assert_eq!([1, 1099, 2000, 1100].map(append), [1, 1099, 1100, 1101]);
+}
+
 fn with_single_log() -> TestServer {
     let mut server = TestServer::stopped();
     server.run("log --log log init");

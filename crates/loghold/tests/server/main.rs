@@ -8,6 +8,7 @@ mod commands;
 mod compaction;
 mod corruption;
 mod erasure;
+mod foreign_files;
 mod harness;
 mod ingest;
 mod query;

@@ -40,8 +40,9 @@ impl Change for Truncate {
             }
             let (next, consumers) = (writer.next_id(), writer.consumers()?);
             let trimmed = stream.without_marks(|| {
+                let before = writer.reader().moment();
                 let trimmed = truncate(&writer, self)?;
-                stream.log().note_rollback(&writer).map(|()| trimmed).map_err(Error::from)
+                stream.log().note_rollback(&writer, before).map(|()| trimmed).map_err(Error::from)
             })?;
             // The offsets of some partitions may be beyond the end now, although their consumer is not.
             let moved = consumers.iter().filter(|_| writer.next_id() < next);

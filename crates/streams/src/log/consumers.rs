@@ -72,6 +72,27 @@ impl Readings {
         Ok(is_new)
     }
 
+    /// Moves a consumer over the next records for which `is_skipped` holds.
+    pub(crate) fn skip_while(
+        &self,
+        log: &Reader,
+        name: &str,
+        is_skipped: impl Fn(TransId) -> bool,
+    ) -> Result<(), Error> {
+        let known = self.of(name);
+        let _turn = locked(&known);
+        let Some(status) = log.consumer_status(name)? else { return Ok(()) };
+        let unread = TransId::after(status.position).max(log.first_id()).get()..log.next_id().get();
+        let Some(last) = unread.filter_map(TransId::new).take_while(|id| is_skipped(*id)).last() else {
+            return Ok(());
+        };
+        match log.consumer(name) {
+            // A process that has the consumer open commits by itself.
+            Err(rtrans::Error::Locked { .. }) => Ok(()),
+            consumer => Ok(consumer?.reset(Some(last))?),
+        }
+    }
+
     pub(crate) fn leave(&self, log: &Reader, name: &str) -> Result<(), Error> {
         if !log.remove_consumer(name)? {
             return Err(Error::NoConsumer(name.to_owned()));

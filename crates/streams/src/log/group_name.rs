@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 58;
 const SHORTENED_BYTES_MAX: usize = 41;
 
 /// Returns the name of a group's consumer. A group may have any name, and no two groups get the same consumer.
-pub(crate) fn consumer_of(group: &str) -> String {
+pub fn consumer_of(group: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if group.len() <= NAME_BYTES_MAX && group.chars().all(is_plain) {
         return format!("{AS_IT_IS}{group}");
@@ -36,7 +36,8 @@ pub(crate) fn group_of(consumer: &str) -> Option<&str> {
     consumer.strip_prefix(AS_IT_IS)
 }
 
-pub(crate) fn is_of_group(consumer: &str) -> bool {
+/// Returns whether a consumer has the position of a Kafka group.
+pub fn is_of_group(consumer: &str) -> bool {
     consumer.starts_with(AS_IT_IS) || consumer.starts_with(CHANGED)
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use budget::{Budget, Room};
-use rtrans::{AppendKey, KeyedAppend, Level};
+use rtrans::{AppendKey, KeyedAppend, Level, TransId};
 use tokio::sync::OnceCell;
 
 use crate::error::Error;
@@ -89,6 +89,21 @@ impl Keys {
     /// Returns the keys of the appends that are already in the log.
     pub(crate) fn of_log(appends: impl IntoIterator<Item = KeyedAppend>) -> Keys {
         let mut keys = Keys::default();
+        keys.add_from_log(appends);
+        keys
+    }
+
+    /// Forgets the keys whose appends a truncation has removed, in whole or in part. The log has only the newest keys.
+    pub(crate) fn roll_back(&mut self, last_kept: Option<TransId>, in_log: Vec<KeyedAppend>) {
+        let end = TransId::after(last_kept).get();
+        let is_kept =
+            |appended: &Appended| appended.first.is_none_or(|first| first.get() + appended.records <= end);
+        self.known.retain(|_, attempt| attempt.outcome.get().is_some_and(is_kept));
+        self.order.retain(|key| self.known.contains_key(key));
+        self.add_from_log(in_log);
+    }
+
+    fn add_from_log(&mut self, appends: impl IntoIterator<Item = KeyedAppend>) {
         for append in appends.into_iter().filter(|append| append.key.series().is_none()) {
             // Records that were there when the log was opened are durable.
             let appended = Appended {
@@ -97,9 +112,8 @@ impl Keys {
                 reached: Level::Disk,
                 offset: None,
             };
-            keys.put(append.key, Arc::new(OnceCell::new_with(Some(appended))));
+            self.put(append.key, Arc::new(OnceCell::new_with(Some(appended))));
         }
-        keys
     }
 
     /// Returns the outcome of the append with this key. For a new key it is still empty. Fails if the key was
@@ -143,9 +157,6 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
-
-    use rtrans::TransId;
-
     use super::*;
     use crate::log::append::Append;
 

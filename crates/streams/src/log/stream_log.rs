@@ -230,9 +230,17 @@ impl StreamLog {
     }
 
     /// Forgets the keys of appends that were rolled back, so that they may be sent again.
-    pub(crate) fn note_rollback(&self, log: &Log) -> Result<(), rtrans::Error> {
+    pub(crate) fn note_rollback(&self, log: &Log, since: rtrans::Moment) -> Result<(), rtrans::Error> {
         self.begin_epoch();
-        self.take_keys(log.keyed_appends()?);
+        // Appends may have reused ids already, so the end of the log does not say where it was cut.
+        let end = log.next_id();
+        let last_kept = match log.reader().expect_kept(end, since) {
+            Err(rtrans::Error::RolledBack { after }) => after,
+            unchanged => unchanged.map(|()| end.previous())?,
+        };
+        let appends = log.keyed_appends()?;
+        *locked(&self.producers) = Producers::of_log(&appends, &self.key_room.producers);
+        locked(&self.keys).roll_back(last_kept, appends);
         self.changes.send_replace(());
         Ok(())
     }

@@ -24,7 +24,7 @@ use crate::log::stream_log::StreamLog;
 use crate::output::sealing::Running;
 pub(crate) use crate::output::sealing::Turn;
 use crate::output::seen::Seen;
-pub use crate::output::settings::{Event, OutputSettings, PlanSource, Sealing};
+pub use crate::output::settings::{Event, OutputSettings, PlanSource, Sealing, StoreSpace};
 use crate::output::upkeep::Keeping;
 
 /// How often a bucket is asked for new manifests if nothing here suggests that there are some: while the tables are

@@ -35,6 +35,11 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Returns the free space of the store, if it is a directory whose disk maintenance must not fill.
+    fn store_space(&self) -> Option<StoreSpace> {
+        None
+    }
+
     /// Returns who may stop a pin.
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None
@@ -113,4 +118,15 @@ pub struct OutputSettings {
     pub source: Arc<dyn PlanSource>,
     /// Whether it is sealed here.
     pub sealing: Sealing,
+}
+
+/// The free space on the disk of a store.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreSpace {
+    /// The bytes that can be written before appends are rejected.
+    pub(crate) spare: u64,
+    /// The bytes that an erasure may take for one chunk. They include half of the reserve, so it works on a full disk.
+    pub(crate) usable: u64,
+    /// Whether dead files should go before their grace period ends.
+    pub(crate) is_short: bool,
 }

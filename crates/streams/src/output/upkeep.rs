@@ -4,13 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::locked;
-use sealer::{Error, Keeper, Kept};
+use sealer::{Erased, Error, Keeper, Kept};
 
 use crate::crash::unless_crashed;
 use crate::output::{Event, Output, Sealing, Tables, Turn};
 
 /// The least and the most time between a failed step and the next one.
 const PAUSE: [Duration; 2] = [Duration::from_secs(2), Duration::from_mins(5)];
+
+/// The grace period while the disk of the store is nearly full.
+const SHORT_GRACE: Duration = Duration::from_secs(2);
+
+/// Appends and two keepers share the spare disk space.
+const WRITERS: u64 = 3;
 
 /// A keeper, and the tables that it was started with.
 #[derive(Debug)]
@@ -40,7 +46,7 @@ impl Output {
             settings.source.expect_may_seal()?;
             self.plan()?;
         }
-        let Some(upkeep) = locked(&self.upkeep).clone().filter(|_| is_here) else {
+        let Some(mut upkeep) = locked(&self.upkeep).clone().filter(|_| is_here) else {
             (*keeping, locked(&self.seen).expires_late_by) = (None, None);
             return Ok(None);
         };
@@ -50,6 +56,11 @@ impl Output {
             let keeper = Keeper::new((*tables.plan).clone(), upkeep.clone(), &tables.store, &self.log.clock);
             Keeping { keeper: keeper.with_scratch(&self.scratch), tables }
         });
+        let space = settings.source.store_space();
+        if space.is_some_and(|space| space.is_short) {
+            upkeep.grace = upkeep.grace.min(SHORT_GRACE);
+        }
+        keeper.limit_writes(space.map_or(u64::MAX, |space| space.spare / WRITERS));
         keeper.configure(&upkeep);
         let done = work(keeper);
         locked(&self.seen).expires_late_by = keeper.expires_late_by();
@@ -58,6 +69,30 @@ impl Output {
             tables.live.outlook(&log).is_some_and(|known| known.dataset.version() >= keeper.version());
         let refreshed = if is_known { Ok(()) } else { tables.live.refresh(&log) };
         done.and_then(|done| refreshed.map(|()| Some(done)))
+    }
+
+    /// Erases rows. If their chunks do not fit on the disk twice, it works in steps, and deletes the replaced files after each.
+    pub(crate) fn erase(&self, records: &[u64]) -> Result<Option<Erased>, Error> {
+        let mut next_chunk_bytes = None;
+        loop {
+            let erased = self.change_store(|keeper| {
+                if let Some(bytes) = next_chunk_bytes {
+                    let spare = self.settings().source.store_space().map_or(0, |space| space.spare / WRITERS);
+                    keeper.limit_writes(spare.max(bytes));
+                }
+                let erased = keeper.erase(records);
+                Ok((erased, keeper.deferred_bytes()))
+            })?;
+            let (error, bytes) = match erased {
+                Some((Err(error), Some(bytes))) => (error, bytes),
+                other => return other.map(|(erased, _)| erased).transpose(),
+            };
+            self.change_store(Keeper::delete_dead_files)?;
+            if self.settings().source.store_space().is_some_and(|space| space.usable < bytes) {
+                return Err(error);
+            }
+            next_chunk_bytes = Some(bytes);
+        }
     }
 
     /// Returns how long the files stay that were dead when an epoch began. `None` when they are gone.

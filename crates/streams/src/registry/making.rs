@@ -12,6 +12,7 @@ use crate::registry::{CHANGES_MAX, Key, Streams, Unreadable};
 use crate::site::OpenSite;
 use crate::site::card::Card;
 use crate::site::name::table_of;
+use crate::site::own_files::TABLE_FILES;
 use crate::site::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::named::Named;
@@ -49,11 +50,10 @@ impl Streams {
         let (site, table) = (self.open_site()?, table_of(name));
         match self.of_table(&table)? {
             Some(known) if known.name() == name => return Ok(()),
-            Some(known) => {
-                let what = format!(
-                    "the stream {name} would have the table {table}, which the stream {} has",
-                    known.name()
-                );
+            Some(_) => {
+                // The caller may have no right to know the other name.
+                let what =
+                    format!("the stream {name} would have the table {table}, which another stream has");
                 return Err(Error::NameTaken(what));
             }
             None => {}
@@ -126,10 +126,9 @@ impl Streams {
         site.tenure.expect_own()?;
         site.pass_journal(table)?;
         let stored = site.cards.read(table)?;
-        let own = own.or_else(|| stored.card.clone()).unwrap_or_else(|| Card::of_first(table));
-        let empty = |folder: &str| site.cards.store_in(folder).place().remove_folder("");
-        // Without a meeting, the store has a later stream, or this one's removal already.
-        let gone = match own.meet(stored.card.as_ref()).map(Card::removed) {
+        let empty = |folder: &str| site.cards.store_in(folder).place().remove_own("", TABLE_FILES);
+        // Only the folder's card proves which table was removed. The store may have a later stream, or this removal already.
+        let gone = match own.and_then(|own| own.meet(stored.card.as_ref())).map(Card::removed) {
             Some(gone) => {
                 let note = || {
                     site.cards

@@ -238,10 +238,7 @@ impl Streams {
         expect_stream_name(name)?;
         match self.of_table(&table_of(name))? {
             Some(stream) if stream.name() == name => Ok(stream),
-            Some(like) => {
-                Err(Error::NoStream(format!("there is no stream {name}, but there is {}", like.name())))
-            }
-            None => Err(Error::NoStream(format!("there is no stream {name}"))),
+            _ => Err(Error::NoStream(format!("there is no stream {name}"))),
         }
     }
 

@@ -15,6 +15,7 @@ use crate::site::card::Card;
 use crate::site::dir::{NoCard, StreamsDir};
 use crate::site::journal::Journal;
 use crate::site::name::{SEALER, table_of};
+use crate::site::own_files::TABLE_FILES;
 use crate::site::rules::Rules;
 use crate::site::settings::doubt_bound;
 use crate::site::{OpenSite, Site};
@@ -188,7 +189,7 @@ fn adopt(site: &OpenSite, table: &str, own: Option<&Result<Card, NoCard>>) -> Re
     let (dir, stored) = (&site.dir, site.cards.read(table)?);
     if let Some(gone) = stored.card.as_ref().filter(|card| card.is_removed) {
         // The daemon before may have died during the removal, or a late request may have arrived after it.
-        site.cards.store_in(&gone.folder()).place().remove_folder("")?;
+        site.cards.store_in(&gone.folder()).place().remove_own("", TABLE_FILES)?;
     }
     match own {
         Some(Ok(own))

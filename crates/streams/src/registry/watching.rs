@@ -34,9 +34,22 @@ pub(super) async fn watch_site(own: Weak<Shared>) {
     tokio::join!(watch_room(&own), watch_store(&own), watch_groups(&own));
 }
 
+/// Wakes the keepers when the store's disk becomes short of space or recovers, so that they delete or merge.
 async fn watch_room(own: &Weak<Shared>) {
+    let mut was_short = false;
     while let Some(own) = own.upgrade().map(Streams) {
-        drop(chunk_store::spawn_store_work(move || own.look_at_room()).await);
+        let check = move || {
+            own.look_at_room();
+            let is_short =
+                own.open_site().ok().and_then(|site| site.store_space()).is_some_and(|space| space.is_short);
+            if is_short != was_short {
+                for stream in own.named() {
+                    stream.outputs().iter().for_each(|output| output.wake_keeper());
+                }
+            }
+            is_short
+        };
+        was_short = chunk_store::spawn_store_work(check).await.unwrap_or(was_short);
         sleep(ROOM_EVERY).await;
     }
 }

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::log::home::Home;
 use crate::site::card::Card;
 use crate::site::cards::Cards;
-use crate::site::dir::StreamsDir;
+use crate::site::dir::{STREAMS, StreamsDir};
 use crate::site::identity::{Backup, Claimed, Identity, STORE};
 use crate::site::journal::absent::OldFiles;
 use crate::site::journal::has_joined;
@@ -69,7 +69,7 @@ pub fn back_up(
     let _insisting = store.map(Store::insist);
     let cards = store.map(|store| Cards { store: store.clone(), namespace: claim.namespace.clone() });
     let stored = cards.iter().map(Cards::tables).next().transpose()?.unwrap_or_default();
-    let to = open_empty(to, from.root())?;
+    let to = open_empty(to, from.root(), store.is_some())?;
     to.save_identity(&Identity { backup: Some(Backup::Unfinished), ..Identity::default() })?;
     let own = Store::on_disk("", to.disk())?.below(STORE);
     let tables = cards.map(|cards| [cards, Cards { store: own, namespace: claim.namespace.clone() }]);
@@ -119,7 +119,7 @@ fn left_out(table: &str, why: &str) -> BackedUp {
     }
 }
 
-fn open_empty(to: &Path, original: &Path) -> Result<StreamsDir, Error> {
+fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir, Error> {
     let whole = std::path::absolute(to)?;
     let existing = whole.ancestors().find_map(|above| above.canonicalize().ok());
     if existing
@@ -133,7 +133,18 @@ fn open_empty(to: &Path, original: &Path) -> Result<StreamsDir, Error> {
     if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
         return Err(Error::Invalid(format!("{} is not empty, and a backup replaces nothing", to.display())));
     }
-    StreamsDir::open_on(disk, None)
+    if has_tables {
+        disk.create_dir_all(Path::new(STORE))?;
+    }
+    let copy = StreamsDir::open_on(disk, None)?;
+    // The target may be a mount point of another user, so the folders with records are restricted too.
+    for (folder, model) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS)] {
+        let path = to.join(folder);
+        if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(model))) {
+            tracing::warn!(path = %path.display(), %error, "it cannot get the permissions of the original");
+        }
+    }
+    Ok(copy)
 }
 
 impl Copying {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use chunk_store::checksum;
-use host::{Clock, DirLock, Disk, LockError, Space, if_there, locked};
+use host::{Clock, DirLock, Disk, LockError, OwnNames, Space, if_there, locked};
 use rtrans::TransId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,13 +15,14 @@ use crate::error::Error;
 use crate::log::home::Home;
 use crate::site::card::{Card, Flaw};
 use crate::site::identity::{IDENTITY, Identity};
-use crate::site::name::{later_folder, random_id};
+use crate::site::name::{later_folder, random_id, table_of};
+use crate::site::own_files::{LOG_FILES, STREAM_FILES, foreign_in_stream};
 
 pub(super) const STREAMS: &str = "streams";
 pub(super) const REMOVED: &str = "removed";
-const SET_ASIDE: &str = "set-aside";
+pub(super) const SET_ASIDE: &str = "set-aside";
 /// It has the streams whose places those of the journal have taken, until their records are carried over.
-const STRAYS: &str = "strays";
+pub(super) const STRAYS: &str = "strays";
 pub(super) const CARD: &str = "stream.json";
 pub(super) const ERASURES: &str = "erasures.json";
 pub(super) const GROUPS: &str = "groups.json";
@@ -29,7 +30,7 @@ pub(super) const MEMBERS: &str = "members";
 pub(super) const MARKS: &str = "marks.json";
 pub(super) const OFFSETS: &str = "offsets";
 pub(super) const LOG: &str = "log";
-const NEXT_LOG: &str = "log.next";
+pub(super) const NEXT_LOG: &str = "log.next";
 
 /// It is in a log until the store has noted that this log continues the table. It has the erasures under the log's numbers.
 const JOINING: &str = "joining.json";
@@ -96,6 +97,7 @@ impl StreamsDir {
     fn make_private(&self, folder: &Path) {
         let path = self.root().join(folder);
         if self.is_real
+            && !path.is_symlink()
             && let Err(error) = if_there(host::make_private(&path))
         {
             tracing::warn!(path = %path.display(), %error, "other users of this machine can read it");
@@ -265,7 +267,7 @@ impl StreamsDir {
 
     pub(crate) fn remove_next_log(&self, table: &str) -> Result<(), Error> {
         if if_there(self.disk.stat(&of_stream(table, NEXT_LOG)))?.is_some() {
-            self.disk.remove_tree(&of_stream(table, NEXT_LOG))?;
+            self.delete(&of_stream(table, NEXT_LOG), LOG_FILES)?;
             self.disk.sync_dir(&of_stream(table, ""))?;
         }
         Ok(())
@@ -299,7 +301,9 @@ impl StreamsDir {
     /// Returns the marks of the heavy jobs in a stream. They are only hints, so none of these methods fails.
     pub(crate) fn work_marks(&self, table: &str) -> Vec<String> {
         let entries = self.disk.list(&of_stream(table, "")).unwrap_or_default();
-        entries.iter().filter_map(|entry| Some(entry.name.to_str()?.strip_prefix(WORK)?.to_owned())).collect()
+        let names =
+            entries.iter().filter_map(|entry| entry.name.to_str()).filter(|name| STREAM_FILES.has_file(name));
+        names.filter_map(|name| Some(name.strip_prefix(WORK)?.to_owned())).collect()
     }
 
     pub(crate) fn mark_work(&self, table: &str, mark: &str) {
@@ -337,20 +341,23 @@ impl StreamsDir {
         self.move_stream((STREAMS, table), REMOVED, table)
     }
 
+    /// A stream cannot be created while its removal is pending, so a folder beside a live stream is somebody's copy.
     pub(crate) fn removals(&self) -> Result<Vec<String>, Error> {
-        self.folders(REMOVED)
+        let mut tables = self.own_folders(REMOVED)?;
+        tables.retain(|table| !matches!(self.card(table), Ok(Some(_))));
+        Ok(tables)
     }
 
     /// Removes the log of a removed stream, and returns its card. On a full disk, that makes room for the rest.
     pub(crate) fn empty_removed(&self, table: &str) -> Result<Option<Card>, Error> {
         let folder = Path::new(REMOVED).join(table);
-        if_there(self.disk.remove_tree(&folder.join(LOG)))?;
+        self.disk.remove_own(&folder.join(LOG), LOG_FILES)?;
         self.card_at(&folder.join(CARD))
             .or_else(|no| if no.is_lost { Ok(None) } else { Err(Error::Disk(no.why)) })
     }
 
     pub(crate) fn end_removal(&self, table: &str) -> Result<(), Error> {
-        if_there(self.disk.remove_tree(&Path::new(REMOVED).join(table)))?;
+        self.delete_stream_folder(&Path::new(REMOVED).join(table))?;
         // If the folder came back after a power cut, a new stream of this name would wait for it.
         self.touching(table, self.disk.sync_dir(Path::new(REMOVED)))
     }
@@ -374,7 +381,11 @@ impl StreamsDir {
     }
 
     fn move_stream(&self, (from, table): (&str, &str), folder: &str, name: &str) -> Result<(), Error> {
-        self.disk.rename(&Path::new(from).join(table), &Path::new(folder).join(name))?;
+        let target = Path::new(folder).join(name);
+        if if_there(self.disk.stat(&target))?.is_some() {
+            self.set_foreign_aside(&target)?;
+        }
+        self.disk.rename(&Path::new(from).join(table), &target)?;
         self.touching(
             table,
             [folder, from].into_iter().try_for_each(|name| self.disk.sync_dir(Path::new(name))),
@@ -385,6 +396,49 @@ impl StreamsDir {
     pub(crate) fn clear(&self, table: &str) -> Result<(), Error> {
         if_there(self.disk.remove_tree(&Path::new(STREAMS).join(table)))?;
         Ok(self.disk.create_dir_all(&Path::new(STREAMS).join(table))?)
+    }
+
+    pub(super) fn delete_stream_folder(&self, folder: &Path) -> Result<(), Error> {
+        for log in [LOG, NEXT_LOG] {
+            self.disk.remove_own(&folder.join(log), LOG_FILES)?;
+        }
+        self.delete(folder, STREAM_FILES)
+    }
+
+    /// Frees the name of a folder. Its own files are deleted, and foreign ones are set aside.
+    pub(super) fn delete(&self, folder: &Path, names: OwnNames) -> Result<(), Error> {
+        if !self.disk.remove_own(folder, names)? {
+            self.set_foreign_aside(folder)?;
+        }
+        Ok(())
+    }
+
+    fn set_foreign_aside(&self, folder: &Path) -> Result<(), Error> {
+        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        let target = Path::new(SET_ASIDE).join(later_folder(&name, &random_id()));
+        self.make_folder(SET_ASIDE)?;
+        self.disk.rename(folder, &target)?;
+        tracing::warn!(
+            "files that Loghold did not create have moved to {}",
+            self.root().join(target).display()
+        );
+        Ok(self.disk.sync_dir(Path::new(SET_ASIDE))?)
+    }
+
+    /// Returns the folders that have a card, or only what an interrupted deletion leaves.
+    fn own_folders(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let mut own = Vec::new();
+        for table in self.folders(dir)? {
+            let folder = Path::new(dir).join(&table);
+            let is_own = match self.card_at(&folder.join(CARD)) {
+                Ok(Some(card)) => table_of(&card.name) == table,
+                _ => foreign_in_stream(&self.disk, &folder)?.is_empty(),
+            };
+            if is_own {
+                own.push(table);
+            }
+        }
+        Ok(own)
     }
 
     fn folders(&self, dir: &str) -> Result<Vec<String>, Error> {
@@ -406,14 +460,14 @@ impl StreamsDir {
             return Ok(());
         }
         if self.strays()?.iter().any(|stray| stray == table) {
-            return Ok(self.disk.remove_tree(&of_stream(table, ""))?);
+            return self.delete_stream_folder(&of_stream(table, ""));
         }
         self.make_folder(STRAYS)?;
         self.move_stream((STREAMS, table), STRAYS, table)
     }
 
     pub(crate) fn strays(&self) -> Result<Vec<String>, Error> {
-        if_there(self.disk.stat(Path::new(STRAYS)))?.map_or(Ok(Vec::new()), |_| self.folders(STRAYS))
+        if_there(self.disk.stat(Path::new(STRAYS)))?.map_or(Ok(Vec::new()), |_| self.own_folders(STRAYS))
     }
 
     /// Returns the card of a stray, its erasures and its log.
@@ -429,7 +483,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn remove_stray(&self, table: &str) -> Result<(), Error> {
-        self.disk.remove_tree(&Path::new(STRAYS).join(table))?;
+        self.delete_stream_folder(&Path::new(STRAYS).join(table))?;
         Ok(self.disk.sync_dir(Path::new(STRAYS))?)
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod identity;
 pub(crate) mod journal;
 mod kafka_files;
 pub(crate) mod name;
+pub(crate) mod own_files;
 pub(crate) mod room;
 pub(crate) mod rules;
 pub(crate) mod settings;
@@ -23,13 +24,14 @@ use host::{Clock, Disk, locked};
 use url::Url;
 
 use crate::error::Error;
+use crate::output::StoreSpace;
 use crate::site::cards::Cards;
 use crate::site::claim::{Claim, Door, IfClaimed, Promise, Tenure, last_number};
 use crate::site::copies::Copies;
 use crate::site::dir::StreamsDir;
 use crate::site::identity::{Claimed, Identity, STORE};
 use crate::site::journal::{Journal, JournalSettings};
-use crate::site::room::{Room, left_of};
+use crate::site::room::{Room, store_space};
 use crate::site::rules::Rules;
 
 /// Where a daemon's named streams and their tables are.
@@ -91,6 +93,9 @@ impl Site {
             read => read?.unwrap_or_default(),
         };
         let known = self.known_claim(&identity, store.as_deref(), &dir)?;
+        if known.is_none() && last_number(&self.store, &self.namespace)? == 0 {
+            own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
+        }
         if known.is_none() && !self.store.url().starts_with("file:") {
             self.store.check()?;
         }
@@ -213,11 +218,16 @@ impl OpenSite {
 
     /// Returns how many bytes the store can take without stopping appends. `None` unless it is a directory.
     pub(crate) fn room_in_store(&self) -> Option<u64> {
-        let path = Url::parse(self.site.store.url())
-            .ok()
-            .filter(|url| url.scheme() == "file")?
-            .to_file_path()
-            .ok()?;
-        Some(left_of(Disk::open_existing(&path).ok()?.space().ok()?, self.rules().keep_free))
+        Some(self.store_space()?.spare)
+    }
+
+    /// `None` unless the store is a directory.
+    pub(crate) fn store_space(&self) -> Option<StoreSpace> {
+        Some(store_space(self.store_disk()?.space().ok()?, self.rules().keep_free))
+    }
+
+    pub(crate) fn store_disk(&self) -> Option<Disk> {
+        let url = Url::parse(self.site.store.url()).ok().filter(|url| url.scheme() == "file")?;
+        Disk::open_existing(&url.to_file_path().ok()?).ok()
     }
 }

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::Space;
 
+use crate::output::StoreSpace;
+
 /// Appends leave a tenth of the disk free within these bounds, but a third of a tiny one. Sealing and trimming need
 /// that to make room again, and logs for their next files.
 const RESERVE_BYTES: [u64; 2] = [128 << 20, 1 << 30];
@@ -15,9 +17,10 @@ pub(crate) struct Room {
     reserve: AtomicI64,
 }
 
-/// Returns how many bytes can be written to a disk before appends to it are refused.
-pub(crate) fn left_of(space: Space, keep_free: u64) -> u64 {
-    space.free.saturating_sub(reserve_of(space).max(keep_free))
+pub(crate) fn store_space(disk: Space, keep_free: u64) -> StoreSpace {
+    let reserve = reserve_of(disk);
+    let spare = disk.free.saturating_sub(reserve.max(keep_free));
+    StoreSpace { spare, usable: disk.free.saturating_sub(reserve / 2), is_short: spare < reserve }
 }
 
 fn reserve_of(Space { total, .. }: Space) -> u64 {

@@ -12,6 +12,7 @@ use sealer::Keeper;
 
 use crate::crash::unless_crashed;
 use crate::error::{Error, blocking};
+use crate::log::group_name::is_of_group;
 use crate::log::trim::{Trim, trim};
 use crate::output::Turn;
 use crate::stream::requests::{Hindrances, Request};
@@ -19,6 +20,9 @@ use crate::stream::{Own, Stream};
 
 /// How many records may wait for their rows to be taken out of one table.
 pub const ERASED_MAX: usize = 1_000_000;
+
+/// How many records the unfinished erasures of one stream may name. Their ids must fit into one file of 64 MiB.
+pub const PENDING_ERASED_MAX: usize = 5_000_000;
 
 /// How often an erasure looks whether the consumers have moved, or tries again after a failure.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
@@ -71,6 +75,11 @@ impl Stream {
                 return Err(Error::Later(format!(
                     "{} wait to be erased already",
                     counted(ERASED_MAX, "record")
+                )));
+            }
+            if all.iter().chain([&request]).flat_map(Request::named).count() > PENDING_ERASED_MAX {
+                return Err(Error::TooLarge(format!(
+                    "the unfinished erasures of a stream may have {PENDING_ERASED_MAX} records: wait until `loghold stream show` lists none"
                 )));
             }
             all.push(request);
@@ -191,6 +200,18 @@ impl Stream {
         own.check_table().map(|()| own.named.erasures.note_table_checked())
     }
 
+    /// A consumer never gets an erased record, so it cannot commit one. Without this it would keep the last records of a
+    /// quiet stream in the log. Kafka's clients would reset their offsets, so their groups stay where they are.
+    fn move_consumers_over_erased(&self, log: &Log, end: TransId) -> Result<(), Error> {
+        for name in log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer) {
+            if !is_of_group(&name) && !self.is_own_consumer(&name) {
+                let erased = self.erased_records()?;
+                self.log().opened()?.readings.skip_while(log.reader(), &name, |id| erased.contains(id))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Trims the log beyond the file with the last erased record, as soon as all consumers have seen that file.
     fn erase_from_log(&self, Own { named, output }: &Own) -> Result<(), Error> {
         let Some(last) = named.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
@@ -217,6 +238,7 @@ impl Stream {
             // The table needs the records until it knows their chunks.
             output.refresh()?;
         }
+        self.move_consumers_over_erased(&log, end)?;
         let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
         let is_read = end > log.first_id()
@@ -262,7 +284,7 @@ impl Own {
         // One may have been written down a moment ago.
         self.note_erased()?;
         output.seal_now()?;
-        let erased = output.change_store(|keeper| keeper.erase(&records)).map_err(|error| match error {
+        let erased = output.erase(&records).map_err(|error| match error {
             sealer::Error::Plan { key, .. } if key == "records" => Error::Later(format!(
                 "record {last} cannot be sealed yet: does a relay of the log stand still?"
             )),
@@ -294,7 +316,7 @@ impl Own {
         let sealed = output.change_store(Keeper::last_sealed)?.unwrap_or(0);
         records.retain(|record| *record <= sealed);
         records.sort_unstable();
-        let erased = output.change_store(|keeper| keeper.erase(&records))?.ok_or(Error::Interrupted)?;
+        let erased = output.erase(&records)?.ok_or(Error::Interrupted)?;
         output.wake_keeper();
         self.named.erasures.change(|all| {
             for request in all.iter_mut().filter(|request| {

@@ -30,6 +30,8 @@ pub struct Figures {
     pub waits: Option<Duration>,
     /// The size of its chunks.
     pub bytes: u64,
+    /// The size of the replaced and expired files that wait for deletion. `None` if the store is a bucket.
+    pub dead_bytes: Option<u64>,
     /// How many chunks it has.
     pub chunks: usize,
     /// How many values are in no column.
@@ -50,6 +52,7 @@ impl Stream {
                 rate: flow.rate(now),
                 last_hour: flow.last_hour(now),
                 appended: flow.records,
+                dead_bytes: self.named().and_then(|named| named.dead_files.bytes()),
                 ..Figures::default()
             }
         };

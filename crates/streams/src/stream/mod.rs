@@ -1,6 +1,8 @@
 //! `Stream`: one log, and the datasets that are made of it. A stream with a name has one table, which shapes itself.
 
+mod dead_files;
 mod deaths;
+pub(crate) mod erased;
 pub(crate) mod erasure;
 pub(crate) mod figures;
 mod health;

@@ -12,12 +12,13 @@ use sealer::{
 };
 
 use crate::error::Error;
-use crate::output::{Event, PlanSource};
+use crate::output::{Event, PlanSource, StoreSpace};
 use crate::site::OpenSite;
 use crate::site::card::Card;
 use crate::site::cards::Stored;
 use crate::site::name::{RECORDS, SEALER, table_of};
 use crate::site::settings::{InForce, remember_if_looser, remember_option};
+use crate::stream::dead_files::DeadFiles;
 use crate::stream::deaths::Deaths;
 use crate::stream::numbers::Numbers;
 use crate::stream::pinning::Pinning;
@@ -49,6 +50,7 @@ pub(crate) struct Named {
     /// Set once the card has met that of the store. It is false if a later decision has removed this stream.
     is_current: OnceLock<bool>,
     pub(super) erasures: Erasures,
+    pub(super) dead_files: DeadFiles,
     pub(super) numbers: Numbers,
     pub(super) pinning: Arc<Pinning>,
     pub(crate) deaths: Arc<Deaths>,
@@ -63,6 +65,7 @@ impl Named {
         let named = Named {
             name: card.name.clone(),
             erasures: Erasures::new(&site.dir, &table),
+            dead_files: DeadFiles::default(),
             pinning: Arc::new(Pinning::new(site)),
             deaths: Arc::new(Deaths::read(&site.dir, &table, &card.name)),
             site: Arc::clone(site),
@@ -265,6 +268,10 @@ impl PlanSource for Named {
 
     fn expect_may_show(&self) -> Result<(), sealer::Error> {
         self.erasures.expect_table_checked().map_err(Error::of_store)
+    }
+
+    fn store_space(&self) -> Option<StoreSpace> {
+        self.site.store_space()
     }
 
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {

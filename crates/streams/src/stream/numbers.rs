@@ -241,7 +241,9 @@ impl Stream {
                 }
                 new.finish(&old)?;
                 old.close()?;
-                dir.begin_joining(&named.table, &erasures)
+let joined = dir.begin_joining(&named.table, &erasures);
+named.erasures.invalidate_erased_cache();
+joined
             })
         })
     }

@@ -29,7 +29,7 @@ pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId,
     Ok(TransId::new(first).unwrap_or(end))
 }
 
-fn is_whole(chunk: &Manifest) -> bool {
+pub(super) fn is_whole(chunk: &Manifest) -> bool {
     chunk.files.values().map(|file| file.rows).sum::<u64>() == chunk.last_transid - chunk.first_transid + 1
 }
 

@@ -1,7 +1,7 @@
 //! `Erasures`: the erasures of one stream that are not finished, as its directory has them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use host::locked;
@@ -50,7 +50,11 @@ pub(super) struct Erasures {
     pub(super) hindrances: Mutex<Hindrances>,
     /// Whether the table may have rows again that had left it.
     may_be_back: AtomicBool,
+    erased_cache: Mutex<ErasedCache>,
 }
+
+/// The ids that readers skip. Each change installs a new cell, so a reader that fills an old one caches nothing stale.
+type ErasedCache = Arc<OnceLock<Arc<[u64]>>>;
 
 /// The findings of the last step.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +92,7 @@ impl Erasures {
             requests: Mutex::default(),
             hindrances: Mutex::default(),
             may_be_back: AtomicBool::new(false),
+            erased_cache: Mutex::default(),
         }
     }
 
@@ -108,6 +113,7 @@ impl Erasures {
         change(&mut requests)?;
         requests.retain(|request| request.is_in_files() || request.is_in_log() || request.is_unchecked());
         if requests != before {
+            self.invalidate_erased_cache();
             self.dir.save_erasures(&self.table, &requests)?;
         }
         *known = Some(requests);
@@ -159,11 +165,21 @@ impl Erasures {
 
     /// Returns the records that must get no row again: some by their numbers, in order, and all up to one.
     pub(super) fn never_again(&self) -> Result<(Vec<u64>, u64), Error> {
-        let all = self.all()?;
-        let mut named: Vec<u64> = all.iter().flat_map(Request::named).collect();
-        named.sort_unstable();
-        let unnamed = all.iter().filter(|request| request.named().next().is_none());
-        Ok((named, unnamed.filter_map(|request| request.last_in_log).max().unwrap_or(0)))
+        Ok(ids_of(&self.all()?))
+    }
+
+    /// Like [`Erasures::never_again`], with the ids of the log that readers get now.
+    pub(super) fn in_current_log(&self) -> Result<(Vec<u64>, u64), Error> {
+        let requests = self.of_joining_log()?.map_or_else(|| self.all(), Ok)?;
+        Ok(ids_of(&requests))
+    }
+
+    pub(super) fn erased_cache(&self) -> ErasedCache {
+        Arc::clone(&locked(&self.erased_cache))
+    }
+
+    pub(super) fn invalidate_erased_cache(&self) {
+        *locked(&self.erased_cache) = ErasedCache::default();
     }
 
     /// Returns the erasures that came with the stream's log, if the store may not know that log yet.
@@ -175,6 +191,13 @@ impl Erasures {
     pub(super) fn failure(&self) -> Option<String> {
         locked(&self.hindrances).failure.clone()
     }
+}
+
+fn ids_of(requests: &[Request]) -> (Vec<u64>, u64) {
+    let mut named: Vec<u64> = requests.iter().flat_map(Request::named).collect();
+    named.sort_unstable();
+    let unnamed = requests.iter().filter(|request| request.named().next().is_none());
+    (named, unnamed.filter_map(|request| request.last_in_log).max().unwrap_or(0))
 }
 
 impl Request {

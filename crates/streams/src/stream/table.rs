@@ -112,7 +112,9 @@ impl Stream {
         let of_keeper = output.take_upkeep_turn();
         let Ok(own) = self.own() else { return of_keeper };
         self.trim_expired(own);
-        of_keeper.earlier(self.go_on_erasing(own))
+        let of_erasures = self.go_on_erasing(own);
+        own.measure_dead_files();
+        of_keeper.earlier(of_erasures)
     }
 
     /// Removes the records of expired rows from the log, as far as the consumers have seen them.

@@ -29,6 +29,13 @@ struct BackupReport {
 pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
     let reader = context.reader()?;
     let meter = Meter::new(&context.notes, "copying");
+    // A directory that the backup creates is private. One that is not empty is rejected below, and stays as it is.
+    let entries = host::Disk::open_existing(to).and_then(|disk| disk.list(Path::new("")));
+    if entries.is_ok_and(|entries| entries.iter().all(|entry| entry.name == "lost+found"))
+        && let Err(error) = host::restrict_like(to, context.dir()?)
+    {
+        context.notes.say(&format!("{} cannot get the permissions of the log: {error}", to.display()));
+    }
     let place = to.to_owned();
     let copied = while_working(meter, || 0, move || reader.backup(place))?;
     let copied = copied.map_err(|error| of_backup(error, to))?;

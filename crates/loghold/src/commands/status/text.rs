@@ -71,6 +71,7 @@ fn lines(
 ) -> Vec<(&'static str, String)> {
     let mut lines = vec![("state", if status.is_well { "well" } else { "needs care" }.to_owned())];
     lines.extend(status.troubles.iter().map(|trouble| ("trouble", trouble.to_string())));
+    lines.extend(streams.iter().flat_map(|all| &all.warnings).map(|warning| ("warning", warning.clone())));
     lines.extend(streams.iter().flat_map(of_streams));
     lines.extend(tables.iter().map(|table| ("table", of_table(table))));
     let is_hold_used = !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
@@ -88,6 +89,10 @@ fn of_streams(all: &StreamsReport) -> [(&'static str, String); 3] {
         (count, None) => count.to_string(),
     };
     let bytes = show_bytes(all.streams.iter().map(|row| row.bytes).sum());
+    let pending = match all.streams.iter().filter_map(|row| row.pending_deletion_bytes).sum() {
+        0 => String::new(),
+        pending => format!(", and {} waiting for deletion", show_bytes(pending)),
+    };
     let free = all.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
     let journal = all.journal_behind_ms.map(|behind| {
         let waits = if all.waits_for_bucket { "answers wait for it" } else { "answers do not wait for it" };
@@ -95,7 +100,7 @@ fn of_streams(all: &StreamsReport) -> [(&'static str, String); 3] {
     });
     [
         ("streams", summary),
-        ("store", format!("{}: {bytes} of tables{}", all.store, journal.unwrap_or_default())),
+        ("store", format!("{}: {bytes} of tables{pending}{}", all.store, journal.unwrap_or_default())),
         ("disk", format!("{}{free}", all.dir)),
     ]
 }

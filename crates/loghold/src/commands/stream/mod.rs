@@ -4,6 +4,7 @@ pub(crate) mod append;
 mod batches;
 pub(crate) mod client;
 mod erase;
+mod erase_selection;
 mod inputs;
 pub(crate) mod list;
 mod loss;
@@ -33,9 +34,7 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         StreamCommand::Set { stream, settings: wanted, yes, server } => {
             set::run(&stream.name, wanted, *yes, server, settings)
         }
-        StreamCommand::Erase { stream, condition, yes, server } => {
-            erase::run(&stream.name, condition.as_deref(), *yes, server, settings)
-        }
+        StreamCommand::Erase(arguments) => erase::run(arguments, settings),
         StreamCommand::AcceptLoss { stream, yes: true, server } => loss::run(&stream.name, server, settings),
         StreamCommand::AcceptLoss { stream, yes: false, server } => {
             loss::run_if_confirmed(&stream.name, server, settings)

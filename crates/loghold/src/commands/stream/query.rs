@@ -73,7 +73,7 @@ pub(super) async fn cells(client: &Client, sql: &str) -> Outcome<(Vec<Heading>, 
     Ok((headings, lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(foreign)?))
 }
 
-async fn ask(
+pub(super) async fn ask(
     client: &Client,
     sql: &str,
     format: Format,

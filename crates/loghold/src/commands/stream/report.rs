@@ -45,6 +45,8 @@ pub(super) struct Erasing {
     #[serde(default)]
     pub(super) is_log_kept: bool,
     pub(super) others_leaving_log: Option<u64>,
+    #[serde(default)]
+    pub(super) keys_reverted: u64,
     /// An earlier daemon sends neither of these.
     pub(super) as_of: Option<String>,
     pub(super) opened_ms: Option<u64>,

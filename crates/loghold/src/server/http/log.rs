@@ -1,5 +1,7 @@
 //! `/v1/log`: translates requests into calls of a stream, for programs that do not use the library.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use budget::Share;
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{
     Append, Commit, Committed, Form, Join, Keep, KeepForNow, Leave, LogState, Read, RecordRef, Start, Stream,
-    To, Trim, Truncate,
+    Streams, To, Trim, Truncate,
 };
 use tokio::sync::mpsc;
 
@@ -31,7 +33,7 @@ use crate::server::http::parameters::{
     Age, Beginning, Count, Nothing, Record, Rule, Safety, Size, Switch, TypeNo, is_on,
 };
 use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, break_off, streamed};
-use crate::server::rights::Scope;
+use crate::server::rights::{Rights, Scope};
 
 /// The default number of records in an answer that does not follow the log.
 const RECORDS: u64 = 1000;
@@ -178,6 +180,7 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let place = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
     // A new consumer keeps the log from being trimmed, which a request that only looks must not do.
     if let Some(name) = read.consumer.clone().filter(|_| call.method == Method::GET) {
+        ensure_not_of_others(call.api.streams(), &call.sender.rights, &name).await?;
         // One that exists changes nothing, so it can also read at a daemon that was overtaken.
         let (own, own_name) = (stream.clone(), name.clone());
         let is_known = blocking(move || Ok(own.reader()?.consumer_status(&own_name)?.is_some())).await?;
@@ -188,12 +191,17 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
     let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
     let is_named = call.stream.is_some();
-    let begun = blocking(move || Ok((stream.read(&read)?, is_named.then(|| stream.reader()).transpose()?)));
-    let ((follow, rollback), named) = begun.await?;
+    let begun = blocking(move || {
+        let begun = stream.read(&read)?;
+        // It fails here with a status, rather than in the middle of the response.
+        stream.erased_records()?;
+        Ok((begun, is_named.then(|| stream.reader()).transpose()?, stream))
+    });
+    let ((follow, rollback), named, stream) = begun.await?;
     let memory = daemon.budget.answers.clone();
     let sending = tokio::task::spawn_blocking(move || {
         let _place = place;
-        RecordStream::new(follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running)
+        RecordStream::new(stream, follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running)
     });
     // The answer to a follower claims no end, and it asks again.
     let end = once(async move {
@@ -202,6 +210,32 @@ pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>,
     let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
     let body = Body::from_stream(runs.map(Ok).chain(end.filter_map(std::future::ready)));
     Ok(if follows { endless(kind, body) } else { streamed(kind, body) })
+}
+
+/// The position of a Kafka group is a consumer, so these routes could capture a group too.
+async fn ensure_not_of_others(
+    streams: &Streams,
+    rights: &Arc<Rights>,
+    consumer: &str,
+) -> Result<(), Problem> {
+    if !streams::is_of_group(consumer) {
+        return Ok(());
+    }
+    let streams = streams.clone();
+    let rights = Arc::clone(rights);
+    let consumer = consumer.to_owned();
+    blocking(move || {
+        if rights.is_group_of_others(&streams, &consumer) {
+            return Err(Problem::new(
+                "no_scope",
+                format!(
+                    "the Kafka group of {consumer} has offsets only in streams that this token may not read"
+                ),
+            ));
+        }
+        Ok(())
+    })
+    .await
 }
 
 fn say_joined(call: &Call, stream: &Stream, consumer: &str) {
@@ -263,6 +297,7 @@ pub(super) async fn commit(
     Committing { name, position }: Committing,
 ) -> Result<Json<LogReport>, Problem> {
     let stream = stream_of(&call)?;
+    ensure_not_of_others(call.api.streams(), &call.sender.rights, &name).await?;
     let scope = call.expect(Scope::Administer);
     let commit = Commit { consumer: name.clone(), position: position.0, may_administer: scope.is_ok() };
     let Committed { is_new, state } =

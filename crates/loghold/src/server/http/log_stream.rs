@@ -9,6 +9,7 @@ use bytes::Bytes;
 use chunk_store::is_given_up;
 use rtrans::{Error, Follow, Reader, Record, TransId};
 use serde::Serialize;
+use streams::Stream;
 use tokio::sync::{mpsc, watch};
 
 use crate::reports::record::{RecordReport, report};
@@ -41,6 +42,7 @@ pub(super) struct Wanted {
 /// Sends records to one reader.
 #[derive(Debug)]
 pub(super) struct RecordStream {
+    stream: Stream,
     reading: Wanted,
     follow: Follow,
     /// The log of a named stream. Its readers pass over the damaged records that a person has given up.
@@ -72,6 +74,7 @@ struct Sent<'a> {
 
 impl RecordStream {
     pub(super) fn new(
+        stream: Stream,
         follow: Follow,
         named: Option<Reader>,
         reading: Wanted,
@@ -79,6 +82,7 @@ impl RecordStream {
     ) -> RecordStream {
         RecordStream {
             left: reading.records_max,
+            stream,
             reading,
             follow,
             named,
@@ -143,6 +147,15 @@ impl RecordStream {
         if !self.reading.types.is_empty() && !self.reading.types.contains(&record.type_no.0) {
             return true;
         }
+        // An erasure may begin while this response is open.
+        match self.stream.erased_records() {
+            Ok(erased) if erased.contains(record.id) => return true,
+            Ok(_) => {}
+            Err(error) => {
+                self.send_problem(&error.into());
+                return false;
+            }
+        }
         self.left -= 1;
         let sent = Sent { record: report(record), at: self.follow.place(record.id).to_string() };
         let head = self.reading.as_events.then(|| format!("id: {}\nevent: record\n", sent.at));
@@ -151,9 +164,12 @@ impl RecordStream {
 
     /// Sends an error in place of the records that it concerns.
     fn tell(&mut self, error: &Error) -> bool {
-        let problem = Problem::from(error.clone());
+        self.send_problem(&error.clone().into())
+    }
+
+    fn send_problem(&mut self, problem: &Problem) -> bool {
         let put = if self.reading.as_events {
-            self.out.put(Some("event: problem\n"), &problem)
+            self.out.put(Some("event: problem\n"), problem)
         } else {
             self.out.put(None, &serde_json::json!({ "problem": problem }))
         };

@@ -171,10 +171,19 @@ pub(super) fn list(call: &Call, showing: Showing) -> Result<Json<StreamsReport>,
 }
 
 pub(super) async fn show(
-    Call { api, stream, .. }: Call,
+    Call { api, stream, sender, .. }: Call,
     showing: Showing,
 ) -> Result<Json<StreamReport>, Problem> {
-    report(&api, &stream.unwrap_or_default(), showing).await
+    let name = stream.unwrap_or_default();
+    if let Some(similar) = api.streams().name_of_table(&streams::table_of(&name))
+        && similar != name
+        && sender.rights.sees(&similar)
+    {
+        return Err(
+            streams::Error::NoStream(format!("there is no stream {name}, but there is {similar}")).into()
+        );
+    }
+    report(&api, &name, showing).await
 }
 
 pub(super) async fn rows(

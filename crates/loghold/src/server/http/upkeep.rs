@@ -29,13 +29,16 @@ pub(super) struct ErasingReport {
     /// How long these files stay.
     files_stay_ms: Option<u64>,
     in_log: u64,
-    /// The consumers that have not read them yet.
+    /// The consumers that have not passed them yet.
     log_waits_for: Option<String>,
     /// Whether the log keeps them, because the stream has the cleanup-policy compact.
     is_log_kept: bool,
     /// How many other records leave the log with those of this request, because it loses whole files. Their rows stay.
     #[serde(skip_serializing_if = "Option::is_none")]
     others_leaving_log: Option<u64>,
+    /// For how many keys of a compacted topic an older value would become the latest. Only a dry run counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys_reverted: Option<u64>,
     /// The last record of the stream, in the answer to a dry run. Ask for it before you choose the numbers, and give it as `as-of`.
     #[serde(skip_serializing_if = "Option::is_none")]
     as_of: Option<String>,
@@ -69,6 +72,7 @@ impl From<Erasing> for ErasingReport {
             log_waits_for,
             is_log_kept,
             others_leaving_log: None,
+            keys_reverted: None,
             as_of: None,
             opened_ms,
             failure,
@@ -104,8 +108,15 @@ pub(super) async fn erase(
     if is_on(dry_run.as_ref()) {
         let (stream, others_leaving_log) = (api.streams().get(&name)?, others_leaving_log?);
         let erasing = stream.erasing().await?;
-        let as_of = blocking(move || Ok(stream.last_place(as_of)?)).await?.map(|place| place.to_string());
-        return Ok(Json(ErasingReport { others_leaving_log, as_of, ..erasing.into() }));
+        let (place, keys) =
+            blocking(move || Ok((stream.last_place(as_of)?, stream.keys_reverted_by(&records)?))).await?;
+        let as_of = place.map(|place| place.to_string());
+        return Ok(Json(ErasingReport {
+            others_leaving_log,
+            keys_reverted: Some(keys),
+            as_of,
+            ..erasing.into()
+        }));
     }
     let erasing = api.streams().change(To::Name(&name), Erase(records, as_of)).await?;
     Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))

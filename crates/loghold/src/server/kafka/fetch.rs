@@ -128,11 +128,11 @@ impl Asked {
 
     /// It blocks the thread.
     fn read(&self, caller: &Caller, filling: &mut Filling) -> Answers {
-        let found = self
-            .stream
-            .clone()
-            .and_then(|stream| Ok((stream.topic().map_err(|error| caller.told(refusal(error)))?, stream)));
-        let (topic, stream) = match found {
+        let found = self.stream.clone().and_then(|stream| {
+            let failed = |error| caller.told(refusal(error));
+            Ok((stream.topic().map_err(failed)?, stream.erased_records().map_err(failed)?, stream))
+        });
+        let (topic, erased, stream) = match found {
             Ok(found) => found,
             Err(refused) => {
                 return self.partitions.iter().map(|(number, _)| (*number, Err(refused.clone()))).collect();
@@ -140,7 +140,7 @@ impl Asked {
         };
         let mut parts = self.parts(caller, &stream, &topic);
         let mut open: Vec<_> = parts.iter_mut().flatten().filter(|part| part.is_open).collect();
-        scan(&topic, &mut open, filling);
+        scan(&topic, &erased, &mut open, filling);
         if let Some(furthest) = open.iter().map(|part| part.from.id()).max() {
             stream.note_got(&topic, furthest);
         }

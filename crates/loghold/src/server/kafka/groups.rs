@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::server::kafka::broker::{Caller, random};
 use crate::server::kafka::meetings::{self, expect_place, store, with_group, with_larger_group};
 use crate::server::kafka::membership::{bytes_of, rebalancing};
-use crate::server::kafka::offsets::of_storage;
+use crate::server::kafka::offsets::{ensure_not_of_others, of_storage};
 use crate::server::rights::Scope;
 
 /// How often a member that waits checks whether the others are still there.
@@ -35,15 +35,6 @@ fn stored(caller: &Caller) -> Vec<String> {
     streams.groups().into_iter().filter(|group| rights.has(Scope::Read) || has_own(group)).collect()
 }
 
-/// Returns whether a group has offsets, and none that the caller may read. As a member, it would keep the group's own clients out.
-/// It blocks the thread.
-fn is_of_others(caller: &Caller, group: &str) -> bool {
-    let (streams, rights) = (&caller.broker.streams, &caller.sender.rights);
-    let mut read = streams.named();
-    read.retain(|stream| matches!(streams.has_position(group, stream.name()), Ok(true)));
-    !read.is_empty() && !read.iter().any(|stream| rights.has_for(Scope::Read, stream.name()))
-}
-
 /// Waits for the other members. If the same member asks again meanwhile, only that request gets the answer.
 async fn wait<T>(caller: &Caller, group: &str, mut answer: Receiver<Outcome<T>>) -> Outcome<T> {
     loop {
@@ -57,15 +48,7 @@ async fn wait<T>(caller: &Caller, group: &str, mut answer: Receiver<Outcome<T>>)
 pub(super) async fn join(caller: &Caller, joining: Joining) -> Outcome<Joined> {
     let name = joining.member.group.clone();
     expect_place(caller, &name)?;
-    let group = name.clone();
-    if !caller.sender.rights.has(Scope::Read)
-        && caller.in_thread(move |caller| is_of_others(caller, &group)).await
-    {
-        let why = format!(
-            "the group {name:?} has offsets only in streams that this token may not read: choose another name"
-        );
-        return Err(caller.told(Code::GroupAuthorizationFailed.because(why)));
-    }
+    ensure_not_of_others(caller, &name).await?;
     let client: String = caller.client.chars().take(100).collect();
     let (id, from) = (format!("{client}-{:016x}", random()), (client, format!("/{}", caller.peer)));
     let answer =

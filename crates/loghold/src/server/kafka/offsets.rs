@@ -28,12 +28,30 @@ pub(super) fn of_storage(caller: &Caller, error: Error) -> Refusal {
     })
 }
 
+pub(super) async fn ensure_not_of_others(caller: &Caller, group: &str) -> Outcome<()> {
+    if caller.sender.rights.has(Scope::Read) {
+        return Ok(());
+    }
+    let consumer = streams::consumer_of(group);
+    if caller
+        .in_thread(move |caller| caller.sender.rights.is_group_of_others(&caller.broker.streams, &consumer))
+        .await
+    {
+        let why = format!(
+            "the group {group:?} has offsets only in streams that this token may not read: choose another name"
+        );
+        return Err(caller.told(Code::GroupAuthorizationFailed.because(why)));
+    }
+    Ok(())
+}
+
 pub(super) async fn commit(
     caller: &Caller,
     member: &Member,
     offsets: Topics<Committing>,
 ) -> Topics<Outcome<()>> {
     let allowed = with_group(caller, &member.group, |group, now| group.expect_may_commit(member, now));
+    let allowed = ensure_not_of_others(caller, &member.group).await.and(allowed);
     commit_all(caller, &member.group, offsets, |_| allowed.clone()).await
 }
 

@@ -9,7 +9,7 @@ use chunk_store::is_given_up;
 use kafka_wire::{BatchWriter, Record, Refusal};
 use rtrans::{Error, Reader, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
-use streams::{Epochs, Mark, Topic};
+use streams::{Epochs, ErasedRecords, Mark, Topic};
 
 use crate::server::kafka::broker::refusal;
 
@@ -87,6 +87,23 @@ impl Filling {
         self.written += part.writer.len() - before;
         true
     }
+
+    /// Covers the offset of an erased record, as compaction does in Kafka, so that the consumer moves past it.
+    fn skip(&mut self, part: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
+        let before = part.writer.len();
+        let is_same_epoch = part.writer.is_empty() || part.writer.epoch == epoch;
+        // A batch begins at a record if there is one, because some clients fail at an empty batch.
+        let is_covered = !part.writer.is_empty() || offset + 1 == part.left.end;
+        if is_covered && !(is_same_epoch && part.writer.skip(offset.cast_signed())) {
+            self.is_cut = true;
+            return false;
+        }
+        part.writer.epoch = epoch;
+        part.left.start = offset + 1;
+        self.written += part.writer.len() - before;
+        self.passed += record.bytes.len();
+        true
+    }
 }
 
 impl Part {
@@ -102,7 +119,7 @@ impl Part {
 }
 
 /// Fills the parts, and leaves each with the place where it has stopped. It blocks the thread.
-pub(super) fn scan(topic: &Topic, parts: &mut [&mut Part], filling: &mut Filling) {
+pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, parts: &mut [&mut Part], filling: &mut Filling) {
     let (epochs, mut places) = (topic.epochs(), vec![None; topic.partitions as usize]);
     for (place, part) in parts.iter_mut().enumerate() {
         // A partition that a request names twice gets its records once.
@@ -113,7 +130,7 @@ pub(super) fn scan(topic: &Topic, parts: &mut [&mut Part], filling: &mut Filling
         parts.iter().filter(|part| part.is_open).map(|part| &part.from).min_by_key(|from| from.id())
     {
         let mut mark = Mark::clone(from);
-        let read = read_on(topic, &mut mark, (parts, &places), &epochs, filling);
+        let read = read_on(topic, erased, &mut mark, (parts, &places), &epochs, filling);
         let (mark, read) =
             (Arc::new(mark), read.map_err(|error| (is_passing(&error), refusal(error.into()))));
         for part in parts.iter_mut().filter(|part| part.waits_at(mark.id())) {
@@ -136,6 +153,7 @@ fn is_passing(error: &Error) -> bool {
 /// Reads for as long as a part needs the records after the mark.
 fn read_on(
     topic: &Topic,
+    erased: &ErasedRecords,
     mark: &mut Mark,
     (parts, places): (&mut [&mut Part], &[Option<usize>]),
     epochs: &Epochs,
@@ -149,7 +167,12 @@ fn read_on(
             let (partition, offset) = mark.place_of(record);
             let part = places.get(partition as usize).and_then(|place| parts.get_mut((*place)?));
             if let Some(part) = part.filter(|part| part.is_open && part.left.contains(&offset)) {
-                let is_added = filling.add(part, (offset, epochs.of_record(record.id)), record);
+                let epoch = epochs.of_record(record.id);
+                let is_added = if erased.contains(record.id) {
+                    filling.skip(part, offset, epoch, record)
+                } else {
+                    filling.add(part, (offset, epoch), record)
+                };
                 match (is_added, part.left.is_empty()) {
                     (true, false) => {}
                     (true, true) => {

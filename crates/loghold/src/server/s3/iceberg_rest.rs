@@ -13,6 +13,7 @@ use http_server::header;
 use hyper::body::Incoming;
 use hyper::header::{
     AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderMap, HeaderValue, IF_NONE_MATCH, RETRY_AFTER,
+    WWW_AUTHENTICATE,
 };
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
@@ -91,11 +92,19 @@ impl Rest {
 
     async fn answer(self: Arc<Rest>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
+        let is_login = request.method() == Method::POST
+            && request.uri().path().trim_end_matches('/').ends_with("/oauth/tokens");
         let known: Vec<HeaderValue> = request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
         let (status, body, etag) = match self.answered(request).await {
             Ok((_, Some(etag))) if is_among(&etag, &known) => (StatusCode::NOT_MODIFIED, None, Some(etag)),
             Ok((_, etag)) if is_head => (StatusCode::NO_CONTENT, None, etag),
             Ok((body, etag)) => (StatusCode::OK, Some(body), etag),
+            // RFC 6749, section 5.2.
+            Err(Problem(status, _, message)) if is_login => {
+                let code =
+                    if status == StatusCode::UNAUTHORIZED { "invalid_client" } else { "invalid_request" };
+                (status, Some(json!({"error": code, "error_description": message})), None)
+            }
             Err(Problem(status, kind, message)) => {
                 let error = json!({"error": {"message": message, "type": kind, "code": status.as_u16()}});
                 (status, Some(error).filter(|_| !is_head), None)
@@ -116,6 +125,11 @@ impl Rest {
         let mut answer = Response::new(whole(text));
         if status == StatusCode::SERVICE_UNAVAILABLE {
             answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if is_login && status == StatusCode::UNAUTHORIZED {
+            answer
+                .headers_mut()
+                .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"loghold\""));
         }
         *answer.status_mut() = status;
         answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

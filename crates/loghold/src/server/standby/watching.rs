@@ -153,8 +153,11 @@ impl Watching {
             .location
             .as_ref()
             .and_then(|own| host::Disk::open_existing(&own.dir.join(HOLD_DIR)).ok());
-        for (hold, name) in hold.iter().flat_map(|hold| [CACHE_DIR, TABLES_DIR].map(|name| (hold, name))) {
-            if let Err(error) = host::if_there(hold.remove_tree(name.as_ref())) {
+        let Some(hold) = hold else { return };
+        let cache = host::OwnNames(&["%", "LOCK", "versions", "lists/%/**"]);
+        let tables = host::OwnNames(&["names.json", "scratch/#"]);
+        for (dir, names) in [(CACHE_DIR, cache), (TABLES_DIR, tables)] {
+            if let Err(error) = hold.remove_own(dir.as_ref(), names) {
                 self.notes().say(&format!("copies of rows stay on this machine: {error}"));
             }
         }

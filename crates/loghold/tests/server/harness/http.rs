@@ -19,7 +19,11 @@ impl TestServer {
 
     /// Prepares a request for the Iceberg catalog's tables of the default namespace.
     pub(crate) fn catalog_tables(&self, suffix: &str) -> Request {
-        Request::new("GET", format!("{}/v1/namespaces/default/tables{suffix}", self.catalog_url))
+        self.catalog("GET", &format!("/v1/namespaces/default/tables{suffix}"))
+    }
+
+    pub(crate) fn catalog(&self, method: &str, path: &str) -> Request {
+        Request::new(method, format!("{}{path}", self.catalog_url))
     }
 
     pub(crate) fn connect(&self) -> TcpStream {

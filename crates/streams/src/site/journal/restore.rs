@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use host::{Disk, if_there};
+use host::{Disk, OwnNames, if_there};
 use rtrans::{Reader, TransId};
 
 use crate::error::Error;
@@ -15,6 +15,7 @@ use crate::site::journal::image::{Extent, Image, LogImage, Source};
 use crate::site::journal::local;
 use crate::site::journal::object::{Name, bytes_of};
 use crate::site::journal::shelf::{Found, Shelf};
+use crate::site::own_files::MEMBER_FILES;
 use crate::threads::map_in;
 
 const STAGING: &str = "restoring";
@@ -69,8 +70,17 @@ pub(super) fn empty(dir: &StreamsDir) -> Result<(), Error> {
             tracing::warn!(table, "it cannot be read, and has moved to {}", dir.set_aside(&table)?.display());
         }
     }
-    if_there(dir.disk().remove_tree(Path::new(STAGING)))?;
-    Ok(())
+    delete_staging(dir)
+}
+
+fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
+    for parent in [STREAMS, REMOVED].map(|name| Path::new(STAGING).join(name)) {
+        for entry in if_there(dir.disk().list(&parent))?.unwrap_or_default() {
+            dir.delete_stream_folder(&parent.join(entry.name))?;
+        }
+        dir.delete(&parent, OwnNames(&[]))?;
+    }
+    dir.delete(Path::new(STAGING), OwnNames(&[]))
 }
 
 /// Gives a directory all that the journal has. The streams that it had become strays.
@@ -88,7 +98,7 @@ pub(super) fn restore_all(
         Some(groups) => dir.disk().publish_file(Path::new(GROUPS), &groups.0)?,
         None => drop(if_there(dir.disk().remove_file(Path::new(GROUPS)))?),
     }
-    if_there(dir.disk().remove_tree(Path::new(MEMBERS)))?;
+    dir.disk().remove_own(Path::new(MEMBERS), MEMBER_FILES)?;
     let files = found.image.0.get("").into_iter().flat_map(|root| &root.files);
     for (place, (name, members)) in files.filter(|(name, _)| name.starts_with(MEMBERS)).enumerate() {
         if place == 0 {
@@ -110,7 +120,7 @@ pub(super) fn restore(
     if folders.is_empty() {
         return Ok(());
     }
-    if_there(dir.disk().remove_tree(Path::new(STAGING)))?;
+    delete_staging(dir)?;
     dir.make_folder(STAGING)?;
     let mut staging =
         Staging { disk: dir.disk(), dirs: BTreeSet::new(), files: Vec::new(), wanted: BTreeMap::new() };
@@ -131,7 +141,7 @@ pub(super) fn restore(
     for folder in folders {
         dir.disk().rename(&Path::new(STAGING).join(folder), Path::new(folder))?;
     }
-    dir.disk().remove_tree(Path::new(STAGING))?;
+    delete_staging(dir)?;
     Ok([STREAMS, REMOVED].into_iter().try_for_each(|name| dir.disk().sync_dir(Path::new(name)))?)
 }
 

@@ -1,0 +1,151 @@
+//! Chooses the rows for `loghold stream erase`, and previews them.
+
+use std::path::Path;
+
+use quantity::counted;
+use query_wire::Format;
+use serde::Serialize;
+use streams::PENDING_ERASED_MAX;
+
+use crate::commands::stream::client::Client;
+use crate::commands::stream::query::{ask, cells};
+use crate::commands::stream::record_numbers;
+use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::input::read_text;
+use crate::reports::table::StreamRow;
+use crate::terminal::output::plain;
+
+const INPUT_BYTES_MAX: usize = 256 << 20;
+const SAMPLE_ROWS: usize = 5;
+const SAMPLE_COLUMNS: usize = 8;
+const VALUE_CHARS_MAX: usize = 60;
+
+/// What an erasure would delete. `--dry-run` prints these fields.
+#[derive(Debug, Serialize)]
+pub(super) struct Preview {
+    pub(super) table: String,
+    selected: usize,
+    /// All rows of the table, if the server knows their number.
+    rows: Option<u64>,
+    /// Some of the selected rows, shortened for people.
+    sample: Vec<String>,
+}
+
+impl Preview {
+    pub(super) async fn of(
+        client: &Client,
+        name: &str,
+        records: &[u64],
+        condition: &str,
+    ) -> Outcome<Preview> {
+        let StreamRow { table, rows, .. } = client.get(&[name]).await?;
+        // Erasing by id also works on a server without SQL.
+        let sample = sample(client, name, records, condition).await.unwrap_or_default();
+        Ok(Preview { table, selected: records.len(), rows, sample })
+    }
+
+    pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
+        let count = match self.rows {
+            Some(rows) => format!("{} of {}", self.selected, counted(rows, "row")),
+            None => counted(self.selected, "row"),
+        };
+        let rows = self.sample.iter().map(|row| ("such as", row.clone()));
+        [("selected", format!("{count} of {}", self.table))].into_iter().chain(rows).collect()
+    }
+}
+
+/// The rows are spread from the first to the last, so a condition that reaches too far shows. Its columns come first.
+async fn sample(client: &Client, name: &str, records: &[u64], condition: &str) -> Outcome<Vec<String>> {
+    let positions = (0..SAMPLE_ROWS).map(|step| step * records.len().saturating_sub(1) / (SAMPLE_ROWS - 1));
+    let ids: Vec<_> = positions.filter_map(|position| records.get(position)).map(u64::to_string).collect();
+    let (headings, rows) =
+        cells(client, &format!("FROM \"{name}\" WHERE _record IN ({})", ids.join(", "))).await?;
+    let words: Vec<_> = condition.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
+    let is_named =
+        |column: &str| column == "_record" || words.iter().any(|word| word.eq_ignore_ascii_case(column));
+    let describe = |row: Vec<Option<String>>| {
+        let mut values: Vec<_> = headings.iter().map(|heading| heading.name.as_str()).zip(row).collect();
+        values.retain(|(column, value)| is_named(column) || (value.is_some() && *column != "_appended_at"));
+        values.sort_by_key(|(column, _)| (*column != "_record", !is_named(column)));
+        let pairs = values
+            .iter()
+            .take(SAMPLE_COLUMNS)
+            .map(|(column, value)| format!("{column}={}", shortened(value.as_deref())));
+        plain(&pairs.collect::<Vec<_>>().join("  ")).into_owned()
+    };
+    Ok(rows.into_iter().map(describe).collect())
+}
+
+fn shortened(value: Option<&str>) -> String {
+    let value = value.unwrap_or("NULL");
+    let ellipsis = if value.chars().count() > VALUE_CHARS_MAX { "…" } else { "" };
+    format!("{value:.VALUE_CHARS_MAX$}{ellipsis}")
+}
+
+/// Returns the sorted ids of the rows that match. One query chooses them all, so they come from one snapshot.
+pub(super) async fn by_condition(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
+    // SQL also finds a table by a name that is only like its stream's.
+    let _exists: StreamRow = client.get(&[name]).await?;
+    let reject = |why: &str| {
+        Failure::usage(format!("nothing was erased: {why}"))
+            .hint("compare a column, as in --where \"id = 7\"")
+    };
+    if condition.trim().is_empty() {
+        return Err(reject("the condition is empty"));
+    }
+    // SQL takes each number but 0 for true, so a comparison that was forgotten would erase nearly everything.
+    let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
+    let (_, types) = cells(client, &sql).await.map_err(of_condition)?;
+    if types.iter().flatten().flatten().any(|name| name != "Boolean") {
+        return Err(reject("the condition gives a value, and not true or false"));
+    }
+    // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
+    let limit = PENDING_ERASED_MAX + 1;
+    let sql =
+        format!("SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {limit}");
+    let mut csv = Vec::new();
+    let collect = |piece: &[u8]| {
+        csv.extend_from_slice(piece);
+        Ok(())
+    };
+    ask(client, &sql, Format::Csv, collect).await.map_err(of_condition)?;
+    let records =
+        record_numbers::parse(&String::from_utf8_lossy(&csv)).map_err(|why| client.foreign(&why))?;
+    if records.is_empty() {
+        return Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
+    }
+    within_limit(records)
+}
+
+/// Returns the sorted ids on stdin.
+pub(super) fn from_stdin() -> Outcome<Vec<u64>> {
+    let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
+    let hint = "nothing was erased. Give --where CONDITION, or pipe `loghold query -o raw 'SELECT _record FROM … WHERE …'` into this command";
+    let records = record_numbers::parse(&String::from_utf8_lossy(&text))
+        .map_err(|why| Failure::usage(why).hint(hint))?;
+    // The query before may have failed.
+    if records.is_empty() {
+        return Err(Failure::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
+    }
+    within_limit(records)
+}
+
+fn within_limit(records: Vec<u64>) -> Outcome<Vec<u64>> {
+    match records.get(PENDING_ERASED_MAX) {
+        None => Ok(records),
+        Some(beyond) => {
+            let message = format!("nothing was erased: more than {PENDING_ERASED_MAX} rows are selected");
+            Err(Failure::usage(message).hint(format!(
+                "add `AND _record < {beyond}`, and continue when `loghold stream show` lists no erasure"
+            )))
+        }
+    }
+}
+
+/// Removes the position from a query's error, because it counts the SQL around the condition too.
+fn of_condition(failure: Failure) -> Failure {
+    let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
+    let cause =
+        cause.replace("the query cannot go on with WHEN", "the condition is not one whole expression");
+    Failure { message: format!("nothing was erased: {cause}"), ..failure }
+}

@@ -1,0 +1,46 @@
+//! Measures the replaced and expired chunks that wait for the end of the grace period.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use host::locked;
+
+use crate::site::own_files::TABLE_FILES;
+use crate::stream::Own;
+
+/// The size of each dead chunk directory. Chunks are immutable, so each is measured once.
+#[derive(Debug, Default)]
+pub(super) struct DeadFiles(Mutex<Option<HashMap<PathBuf, u64>>>);
+
+impl DeadFiles {
+    /// `None` in a bucket, where each measurement would cost requests, and before the first one.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        Some(locked(&self.0).as_ref()?.values().sum())
+    }
+}
+
+impl Own {
+    pub(super) fn measure_dead_files(&self) {
+        let Own { named, output } = self;
+        let Some((disk, outlook)) = named.site.store_disk().zip(output.outlook()) else { return };
+        let table = Path::new(&named.site.site.namespace).join(named.card().folder());
+        let live: HashSet<&str> = outlook.dataset.chunks().iter().map(|chunk| chunk.path.as_str()).collect();
+        let last_block = outlook.dataset.chunks().last().map(|chunk| chunk.last_block);
+        let known = locked(&named.dead_files.0).clone().unwrap_or_default();
+        let mut dead = HashMap::new();
+        for entry in disk.list(&table.join("chunks")).unwrap_or_default() {
+            let name = entry.name.to_string_lossy();
+            let chunk = format!("chunks/{name}");
+            let is_being_sealed = name.split('-').next().and_then(|first| first.parse().ok()) > last_block;
+            if is_being_sealed || live.contains(chunk.as_str()) || !TABLE_FILES.has_tree(&chunk) {
+                continue;
+            }
+            let path = table.join(chunk);
+            let measure = || disk.measure(&path).unwrap_or_default().iter().map(|(_, stat)| stat.len).sum();
+            let bytes = known.get(&path).copied().unwrap_or_else(measure);
+            dead.insert(path, bytes);
+        }
+        *locked(&named.dead_files.0) = Some(dead);
+    }
+}

@@ -1,0 +1,114 @@
+//! The erased records that a log still has. Every reader skips them, so they are unreadable before their bytes are deleted.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use chunk_store::ManifestChain;
+use rtrans::TransId;
+use sealer::Envelope;
+use sha2::{Digest, Sha256};
+
+use crate::error::Error;
+use crate::stream::{Stream, refill};
+
+/// The ids of erased records at one moment. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct ErasedRecords(Arc<[u64]>);
+
+impl ErasedRecords {
+    fn new(mut ids: Vec<u64>) -> ErasedRecords {
+        ids.sort_unstable();
+        ids.dedup();
+        ErasedRecords(ids.into())
+    }
+
+    /// Returns whether readers must skip this record.
+    pub fn contains(&self, id: TransId) -> bool {
+        self.0.binary_search(&id.get()).is_ok()
+    }
+}
+
+impl Stream {
+    /// Returns the records that readers must skip. The first call after a change may wait for the disk and the store.
+    ///
+    /// # Errors
+    /// Those of the disk and the store. No record may be served then.
+    pub fn erased_records(&self) -> Result<ErasedRecords, Error> {
+        let Some(named) = self.named() else { return Ok(ErasedRecords::default()) };
+        let slot = named.erasures.erased_cache();
+        if let Some(cached) = slot.get() {
+            return Ok(ErasedRecords(Arc::clone(cached)));
+        }
+        let (mut ids, unknown_upto) = named.erasures.in_current_log()?;
+        if unknown_upto > 0 {
+            ids.extend(self.ids_without_rows(unknown_upto)?);
+        }
+        Ok(ErasedRecords(Arc::clone(slot.get_or_init(|| ErasedRecords::new(ids).0))))
+    }
+
+    /// A directory that was restored from before an erasure does not know its ids, but the table's chunks have gaps there.
+    fn ids_without_rows(&self, last: u64) -> Result<Vec<u64>, Error> {
+        let store = self.own()?.named.table_store();
+        let first = self.reader()?.first_id().get();
+        let mut chain = ManifestChain::of(&store);
+        chain.refresh()?;
+        let mut missing = Vec::new();
+        for chunk in chain.live().into_iter().filter(|chunk| !refill::is_whole(chunk)) {
+            let mut unseen = chunk.first_transid.max(first)..chunk.last_transid.min(last) + 1;
+            if unseen.is_empty() {
+                continue;
+            }
+            for record in refill::records(&store, unseen.clone()) {
+                let id = record?.id.get();
+                missing.extend(unseen.start..id);
+                unseen.start = id + 1;
+            }
+            missing.extend(unseen);
+        }
+        Ok(missing)
+    }
+
+    /// Counts the keys of a compacted topic for which an older value becomes the latest if these records are erased.
+    ///
+    /// # Errors
+    /// Those of the log.
+    pub fn keys_reverted_by(&self, records: &[u64]) -> Result<u64, Error> {
+        #[derive(Default)]
+        struct Key {
+            is_latest_erased: bool,
+            has_other_value: bool,
+        }
+
+        if !self.is_compacted() || records.is_empty() {
+            return Ok(0);
+        }
+        let log = self.reader()?;
+        let already_erased = self.erased_records()?;
+        let chosen = ErasedRecords::new(records.to_vec());
+        // Keys can be long, so only their digests are kept.
+        let mut keys = HashMap::new();
+        for id in records.iter().filter_map(|id| TransId::new(*id)) {
+            if let Ok(Some(record)) = log.read(id)
+                && let Some(Envelope { key: Some(key), .. }) = Envelope::read(record.type_no, &record.bytes)
+            {
+                keys.insert(Sha256::digest(key), Key::default());
+            }
+        }
+        // No consumer gets a corrupt batch either.
+        for batch in log.batches(log.first_id()..log.next_id()).flatten() {
+            for record in batch.records().filter(|record| !already_erased.contains(record.id)) {
+                let Some(Envelope { key: Some(key), value, .. }) =
+                    Envelope::read(record.type_no, record.bytes)
+                else {
+                    continue;
+                };
+                let Some(key) = keys.get_mut(&Sha256::digest(key)) else { continue };
+                key.is_latest_erased = chosen.contains(record.id);
+                if !key.is_latest_erased {
+                    key.has_other_value = value.is_some();
+                }
+            }
+        }
+        Ok(keys.values().filter(|key| key.is_latest_erased && key.has_other_value).count() as u64)
+    }
+}
