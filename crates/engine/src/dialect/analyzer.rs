@@ -89,6 +89,7 @@ impl Rewriter {
             }
             Expr::AggregateFunction(call) => self.aggregate(call),
             Expr::WindowFunction(call) => self.window(call),
+            Expr::ScalarFunction(call) if call.name() == "array_has" => self.membership(call)?,
             Expr::ScalarFunction(call) => {
                 if let Some(replacement) = self.comparing_function(call)? {
                     return Ok(cast(replacement, expr.get_type(&self.schema)?));
@@ -125,14 +126,18 @@ impl Rewriter {
         Ok(())
     }
 
-    /// The planner hook has converted the operands of the six plain operators.
+    /// The planner hook has converted the operands of the six plain operators, unless they come from `ALL`.
     fn comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
         match binary.op {
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
                 self.one_to_many(&mut binary.left, [&mut *binary.right])?;
             }
+            Operator::Eq => self.operand(&binary.left).ensure_comparable(&self.operand(&binary.right))?,
             Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
-                if let Some(order) = nested_order(&self.operand(&binary.left), &self.operand(&binary.right)) {
+                let left = self.operand(&binary.left);
+                let right = self.operand(&binary.right);
+                left.ensure_comparable(&right)?;
+                if let Some(order) = nested_order(&left, &right) {
                     *binary.left = order;
                     *binary.right = lit(0_i64);
                 }
@@ -157,9 +162,20 @@ impl Rewriter {
         }
         let value = self.operand(value);
         for candidate in &mut candidates {
-            **candidate = self.operand(candidate).compared_with(&value)?;
+            let operand = self.operand(candidate);
+            **candidate = match operand.as_exact_decimal() {
+                // One double would turn all other candidates into doubles.
+                Some(exact) if value.data_type.is_integer() => exact,
+                _ => operand.compared_with(&value)?,
+            };
         }
         Ok(())
+    }
+
+    fn membership(&self, call: &ScalarFunction) -> Result<()> {
+        let [list, value] = call.args.as_slice() else { return Ok(()) };
+        let Operand { expr, data_type: DataType::List(element) } = self.operand(list) else { return Ok(()) };
+        self.operand(value).ensure_comparable(&Operand { expr, data_type: element.data_type().clone() })
     }
 
     fn case(&self, case: &mut Case) -> Result<()> {

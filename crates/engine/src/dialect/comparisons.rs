@@ -105,7 +105,7 @@ impl Operand {
     }
 
     /// Returns a double literal as the decimal that was typed, which is its shortest representation.
-    fn as_exact_decimal(&self) -> Option<Expr> {
+    pub(super) fn as_exact_decimal(&self) -> Option<Expr> {
         let Expr::Literal(ScalarValue::Float64(Some(number)), _) = self.expr else { return None };
         let text = number.to_string();
         let digits = u8::try_from(text.bytes().filter(u8::is_ascii_digit).count()).ok()?;

@@ -11,6 +11,9 @@ use crate::dialect::times::with_seconds;
 const MATCHES: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
 const DIFFERS: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
 
+/// Each conjunct counts towards the limit on the depth of a query.
+const CONJUNCTS_MAX: usize = 16;
+
 pub(super) fn expand(expr: &mut Expr) -> Result<()> {
     let taken = |part: &mut Expr| mem::replace(part, Expr::value(Value::Null));
     match expr {
@@ -26,6 +29,17 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
                 if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
                 &[value, low, high],
             )?;
+        }
+        // `DataFusion`'s ANY ignores the NULLs of a list, unlike its ALL.
+        Expr::AnyOp { left, compare_op, right, .. } if !matches!(**right, Expr::Subquery(_)) => {
+            if let Some(opposite) = opposite(compare_op) {
+                *expr = filled("NOT $1", &[&compare_with_all(taken(left), &opposite, taken(right))?])?;
+            }
+        }
+        Expr::AllOp { left, compare_op, right }
+            if matches!(**right, Expr::Array(_)) && opposite(compare_op).is_some() =>
+        {
+            *expr = compare_with_all(taken(left), compare_op, taken(right))?;
         }
         // Without ESCAPE, a backslash is a letter like any other.
         Expr::Like { pattern, escape_char: None, any: false, .. }
@@ -59,6 +73,35 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// A list literal becomes ordinary comparisons, which convert their operands and prune files.
+fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Result<Expr> {
+    let elements = match list {
+        Expr::Array(array) if *comparison == BinaryOperator::NotEq && !array.elem.is_empty() => {
+            return Ok(Expr::InList { expr: Box::new(value), list: array.elem, negated: true });
+        }
+        Expr::Array(array) if array.elem.len() <= CONJUNCTS_MAX => array.elem,
+        list => return filled(&format!("$1 {comparison} ALL($2)"), &[&value, &list]),
+    };
+    let mut all = Expr::value(Value::Boolean(true));
+    for element in &elements {
+        let one = filled(&format!("$1 {comparison} $2"), &[&value, element])?;
+        all = Expr::BinaryOp { left: Box::new(all), op: BinaryOperator::And, right: Box::new(one) };
+    }
+    Ok(all)
+}
+
+fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
+    Some(match comparison {
+        BinaryOperator::Eq => BinaryOperator::NotEq,
+        BinaryOperator::NotEq => BinaryOperator::Eq,
+        BinaryOperator::Lt => BinaryOperator::GtEq,
+        BinaryOperator::LtEq => BinaryOperator::Gt,
+        BinaryOperator::Gt => BinaryOperator::LtEq,
+        BinaryOperator::GtEq => BinaryOperator::Lt,
+        _ => return None,
+    })
 }
 
 fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
