@@ -32,10 +32,13 @@ impl Keys {
         self.in_series.push_back((series, append));
     }
 
-    /// Forgets the appends after a record, so that they can be appended again.
+    /// Forgets each append that loses a record, because its retry must not be acknowledged without that record.
     pub(crate) fn roll_back(&mut self, after: u64) {
-        self.single.retain(|append| append.first.get() <= after);
-        self.in_series.retain(|(_, append)| append.first.get() <= after);
+        let is_whole = |append: &KeyedAppend| {
+            append.first.get().saturating_add(append.count.saturating_sub(1).into()) <= after
+        };
+        self.single.retain(is_whole);
+        self.in_series.retain(|(_, append)| is_whole(append));
     }
 
     /// Returns all appends in the order of their records.

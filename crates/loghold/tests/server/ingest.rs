@@ -174,6 +174,22 @@ fn a_truncation_forgets_only_the_idempotency_keys_of_its_records() {
     assert_eq!([1, 1099, 2000, 1100].map(append), [1, 1099, 1100, 1101]);
 }
 
+#[test]
+fn the_retry_of_a_partly_truncated_append_is_stored_also_after_a_restart() {
+    let mut server = TestServer::start("");
+    let append = |server: &TestServer| {
+        let request = server.request("POST", "/v1/streams/a/records").body("[{}, {}]");
+        request.header("Idempotency-Key", "k").expect(201).json()["first"].take()
+    };
+    assert_eq!(append(&server), 1);
+    server.request("POST", "/v1/streams/a/truncate?last=1").expect(200);
+    assert_eq!(append(&server), 2);
+    server.request("POST", "/v1/streams/a/truncate?last=2").expect(200);
+    server.kill();
+    server.restart("");
+    assert_eq!([append(&server), append(&server)], [3, 3]);
+}
+
 fn with_single_log() -> TestServer {
     let mut server = TestServer::stopped();
     server.run("log --log log init");
