@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 /// A directory that passes on its group and lets that group write is meant for the whole group, as a volume with an `fsGroup` is.
@@ -23,7 +23,12 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
 /// # Errors
 /// If one of them does not exist, or `dir` needs a change and belongs to another user.
 pub fn restrict_like(dir: &Path, original: &Path) -> io::Result<()> {
-    let mode = fs::metadata(dir)?.permissions().mode() & 0o7777;
-    let restricted = mode & (fs::metadata(original)?.permissions().mode() | 0o7700);
+    let own = fs::metadata(dir)?;
+    let original = fs::metadata(original)?;
+    let for_others = original.mode() & 0o007;
+    // To the original, the members of another group are others.
+    let for_group = if own.gid() == original.gid() { original.mode() & 0o070 } else { for_others << 3 };
+    let mode = own.mode() & 0o7777;
+    let restricted = mode & (0o7700 | for_group | for_others);
     if restricted == mode { Ok(()) } else { fs::set_permissions(dir, Permissions::from_mode(restricted)) }
 }

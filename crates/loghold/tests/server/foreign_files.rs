@@ -72,7 +72,7 @@ fn foreign_files_survive_restarts_erasure_pins_retention_and_removal() {
         "store/default/2024/p.parquet",
         "store/default/a/p.parquet",
         "store/default/a/chunks/mine/a",
-        "store/default/a/manifests/notes.json",
+        "store/default/a/manifests/2024.json",
         "store/default/a/timelines/notes",
         "store/default/a/iceberg/sales/metadata/v1.metadata.json",
     ];

@@ -20,7 +20,9 @@ pub(super) const LOG_FILES: OwnNames = OwnNames(&[
     "fetched",
     "follows",
     "joining.json",
-    "transid*/*",
+    "transid/*",
+    "transid.first/*",
+    "transid.lock/*",
     "transid.role/*/*",
     "#/data.#",
     "#/data.#.damaged",
@@ -29,15 +31,15 @@ pub(super) const LOG_FILES: OwnNames = OwnNames(&[
 
 pub(super) const MEMBER_FILES: OwnNames = OwnNames(&["kafka*.json"]);
 
-/// The folder of one table in the store.
+/// The folder of one table in the store. Sequence numbers are padded with zeros, unlike a user's `2024.json`.
 pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "chunks/#-#-%/**",
     "chunks/#-#-%-e#/**",
-    "manifests/#.json",
+    "manifests/0000#.json",
     "manifests/columns-#.json",
-    "checkpoints/#/#.jsonl",
+    "checkpoints/#/0000#.jsonl",
     "timelines/%-#*",
-    "epochs/#.json",
+    "epochs/0000#.json",
     "epochs/recent",
     "upkeep/epoch.json",
     "upkeep/clock.json",
@@ -54,7 +56,7 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "fleet/planners/last.json",
     "fleet/leaving/*",
     "fleet/paused/*",
-    "fleet/plans/#.json",
+    "fleet/plans/0000#.json",
     "fleet/shares/#/*-%.json",
 ]);
 
@@ -120,8 +122,8 @@ pub(super) fn foreign_in_stream(disk: &Disk, folder: &Path) -> Result<Vec<PathBu
 /// Fails if a namespace that no server has claimed has foreign objects.
 pub(super) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<(), Error> {
     let mut folders = vec![
-        (format!("_claims/{namespace}"), OwnNames(&["#.json"])),
-        (format!("_streams/{namespace}"), OwnNames(&["*/#.json"])),
+        (format!("_claims/{namespace}"), OwnNames(&["0000#.json"])),
+        (format!("_streams/{namespace}"), OwnNames(&["*/0000#.json"])),
     ];
     let tables = store.place().folders(namespace)?;
     folders.extend(tables.iter().map(|table| (format!("{namespace}/{table}"), TABLE_FILES)));
