@@ -90,7 +90,6 @@ impl Filling {
 
     /// Covers the offset of an erased record, as compaction does in Kafka, so that the consumer moves past it.
     fn skip(&mut self, part: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
-        let before = part.writer.len();
         let is_same_epoch = part.writer.is_empty() || part.writer.epoch == epoch;
         // A batch begins at a record if there is one, because some clients fail at an empty batch.
         let is_covered = !part.writer.is_empty() || offset + 1 == part.left.end;
@@ -100,7 +99,7 @@ impl Filling {
         }
         part.writer.epoch = epoch;
         part.left.start = offset + 1;
-        self.written += part.writer.len() - before;
+        // An empty batch does not end the wait of a fetch: KafkaJS ignores it, and would ask again without a pause.
         self.passed += record.bytes.len();
         true
     }
