@@ -179,8 +179,11 @@ def files(binary: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> Ite
     log.run("append", "--framed", "--type", RECORD_TYPE, stdin=framed(map(record, range(ROWS))))
     columns = ", ".join(f'{{ name = "{kind.column}", type = "{kind.name}" }}' for kind in TYPES)
     (place / "plan.toml").write_text(PLAN.format(place=place, rows=ROWS, columns=columns))
-    done = Hold(binary, place / "unused").run("seal", "--log", str(log.directory), "--plan", str(place / "plan.toml"), "-o", "json")
-    assert [chunk["rejected"] for chunk in done.json()] == [0], done
+    sealer = Hold(binary, place / "unused").start("seal", "--log", str(log.directory), "--plan", str(place / "plan.toml"), "-o", "json")
+    # A debug build on a busy machine exceeds the usual timeout.
+    output, errors = sealer.communicate(timeout=600)
+    assert sealer.returncode == 0, errors
+    assert [chunk["rejected"] for chunk in json.loads(output)] == [0], output
     yield {path.stem: str(path) for path in (place / "store").glob("chunks/*/*.parquet")}
     shutil.rmtree(place)
 
