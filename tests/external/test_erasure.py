@@ -35,7 +35,8 @@ def test_generated_conditions_select_the_rows_of_duckdb_or_are_rejected(streams:
     streams.pin("t", "price", "decimal(9,2)")
     streams.daemon.post("t", condition_grammar.records(dice, 80))
     streams.await_seals()
-    streams.ask("DuckDB", "arrow", "", "CREATE TEMP TABLE copied AS FROM t; SELECT 1")
+    # DuckDB 1.5's optimizer makes `date_trunc('day', ts) <> noon` true for NULL.
+    streams.ask("DuckDB", "arrow", "", "CREATE TEMP TABLE copied AS FROM t; PRAGMA disable_optimizer; SELECT 1")
     count = repetitions(300, 5000)
     compared = 0
     for number in range(count):
@@ -121,16 +122,22 @@ def test_foreign_objects_in_a_bucket_are_never_deleted(members: list[Member]) ->
 
 @pytest.fixture
 def half_full(idle: Daemon, dice: random.Random) -> Iterator[Daemon]:
-    """Gives a table of 24 MB in twelve chunks, on a disk of 60 MiB. Appends leave a third of that free."""
-    (idle.place / "data").mkdir()
-    with mounted("-t", "tmpfs", "-o", "size=60m", "tmpfs", idle.place / "data"), contextlib.ExitStack() as stack:
+    """Gives a table of 24 MB in twelve chunks, on a disk with 8 MiB beyond the third that appends leave free."""
+    data = idle.place / "data"
+    data.mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=1g", "tmpfs", data), contextlib.ExitStack() as stack:
         stack.callback(idle.kill)
         idle.serve(*AT_ONCE)
         for _ in range(12):
-            body = json.dumps([{"who": who, "text": dice.randbytes(20_000).hex()} for who in range(100)])
-            until(lambda body=body: accepts(idle, "debug", body), "the log is trimmed")
+            assert accepts(idle, "debug", json.dumps([{"who": who, "text": dice.randbytes(20_000).hex()} for who in range(100)]))
             sealed(idle)
-        until(lambda: show(idle, "debug")["first"] is None and accepts(idle, "orders"), "the log is trimmed")
+        # An erasure also deletes the log's active file, which would free space during the test.
+        send(idle, "debug", 1)
+        idle.run("stream", "erase", "debug", "--where", "n = 1", "--yes")
+        until(lambda: show(idle, "debug")["first"] is None, "the log is trimmed")
+        send(idle, "orders", 1)
+        size = (shutil.disk_usage(data).used + (8 << 20)) * 3 // 2
+        subprocess.run(["mount", "--options-mode", "ignore", "-o", f"remount,size={size}", data], check=True)
         yield idle
 
 

@@ -88,6 +88,10 @@ impl Known {
         !std::mem::replace(&mut self.is_watched, true)
     }
 
+    pub(crate) fn close_all(&mut self) {
+        self.open.drain(..).for_each(|content| content.close());
+    }
+
     /// Closes files that nobody has read for a while, because their owner may want to remove them. Returns
     /// true if others are left.
     pub(crate) fn close_unread(&mut self, now: Duration) -> bool {

@@ -104,6 +104,11 @@ impl CachedStore {
         stream::iter(objects).map(|meta| self.listed(meta, asked)).buffered(LISTED_AT_ONCE).collect().await
     }
 
+    /// Closes the files that stay open between reads, so that deleted ones free their disk space.
+    pub fn close_files(&self) {
+        self.known().close_all();
+    }
+
     fn now(&self) -> Duration {
         BEFORE + self.cache.shared.clock.monotonic()
     }

@@ -40,6 +40,9 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Closes the files of the store that this process keeps open, so that deleted ones free their space.
+    fn close_files(&self) {}
+
     /// Returns who may stop a pin.
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None

@@ -31,7 +31,21 @@ impl Output {
     /// # Errors
     /// Those of [`Keeper::step`]. After any error the call can be repeated.
     pub fn keep_up(&self) -> Result<Option<Kept>, Error> {
-        self.change_store(Keeper::step)
+        let kept = self.change_store(Keeper::step)?;
+        let source = &self.settings().source;
+        if kept.as_ref().is_some_and(|kept| kept.has_swept)
+            && source.store_space().is_some_and(|space| space.is_short)
+        {
+            source.close_files();
+        }
+        Ok(kept)
+    }
+
+    /// Frees the space of replaced files without a grace period. A query that reads one of them may fail.
+    pub(crate) fn delete_dead_files(&self) -> Result<(), Error> {
+        self.change_store(Keeper::delete_dead_files)?;
+        self.settings().source.close_files();
+        Ok(())
     }
 
     /// Lets the keeper change the store. When this returns, snapshots have the changes.
@@ -87,7 +101,7 @@ impl Output {
                 Some((Err(error), Some(bytes))) => (error, bytes),
                 other => return other.map(|(erased, _)| erased).transpose(),
             };
-            self.change_store(Keeper::delete_dead_files)?;
+            self.delete_dead_files()?;
             if self.settings().source.store_space().is_some_and(|space| space.usable < bytes) {
                 return Err(error);
             }

@@ -16,6 +16,9 @@ pub trait TableCopies: fmt::Debug + Send + Sync {
     /// # Errors
     /// Those of the disk.
     fn forget(&self, folder: &str, age_max: Duration) -> std::io::Result<()>;
+
+    /// Closes the files of the store that stay open between queries. A deleted file takes space while it is open.
+    fn close_files(&self) {}
 }
 
 #[derive(Debug)]
@@ -32,6 +35,12 @@ impl Copies {
 
     pub(crate) fn set(&self, copies: Arc<dyn TableCopies>) {
         *locked(&self.known) = Some(copies);
+    }
+
+    pub(crate) fn close_files(&self) {
+        if let Some(known) = &*locked(&self.known) {
+            known.close_files();
+        }
     }
 
     pub(crate) fn forget(&self, folder: &str, age_max: Duration) -> Result<(), Error> {

@@ -274,6 +274,10 @@ impl PlanSource for Named {
         self.site.store_space()
     }
 
+    fn close_files(&self) {
+        self.site.copies.close_files();
+    }
+
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         Some(Arc::<Pinning>::clone(&self.pinning))
     }

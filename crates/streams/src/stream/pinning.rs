@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use host::locked;
 use quantity::show_bytes;
-use sealer::{Keeper, Pin, PinGuard, SealedTables, Shape, abandon_pin};
+use sealer::{Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
 use crate::site::OpenSite;
@@ -60,7 +60,7 @@ impl Stream {
             let needed = table.sealed_bytes();
             let dead = named.dead_files.bytes().unwrap_or(0);
             if named.site.room_in_store().is_some_and(|room| room < needed && needed <= room + dead) {
-                output.change_store(Keeper::delete_dead_files)?;
+                output.delete_dead_files()?;
             }
             if let Some(room) = named.site.room_in_store().filter(|room| *room < needed) {
                 let [needed, room] = [needed, room].map(show_bytes);

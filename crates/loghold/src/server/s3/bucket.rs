@@ -50,6 +50,7 @@ pub(super) struct OpenBucket {
     for_others: Option<(String, Bucket)>,
     /// The name under which the cache has its objects. `None` for a directory.
     pub(super) cached_as: Option<String>,
+    pub(super) cached: CachedStore,
     _watching: Option<[Task; 2]>,
 }
 
@@ -77,8 +78,11 @@ impl OpenBucket {
         let store: AnyStore = Arc::new(LayeredStore { layer, store });
         let (lister, plain, list_room): (Arc<dyn Lister>, _, _) = match &source.kind {
             Kind::Directory(directory) => {
-                let lister =
-                    AsCached { lister: Walked::new(directory.clone()), cache: cached, locate: location_of };
+                let lister = AsCached {
+                    lister: Walked::new(directory.clone()),
+                    cache: cached.clone(),
+                    locate: location_of,
+                };
                 (Arc::new(lister), Bucket::new(Arc::clone(&store)).located_by(location_of), None)
             }
             Kind::Remote(lists) => {
@@ -90,7 +94,7 @@ impl OpenBucket {
                     (pages_dir(cache_dir, &source.name)?, room.clone()),
                     others,
                 );
-                (Arc::new(AsCached { lister, cache: cached, locate: plain_path }), bucket, Some(room))
+                (Arc::new(AsCached { lister, cache: cached.clone(), locate: plain_path }), bucket, Some(room))
             }
         };
         let plain = plain.listed_by(Arc::clone(&lister));
@@ -119,6 +123,7 @@ impl OpenBucket {
             list_room,
             for_others,
             cached_as: is_remote.then_some(source.name),
+            cached,
             _watching: watching,
         })
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use chunk_store::chunk_folder;
-use object_cache::Cache;
+use object_cache::{Cache, CachedStore};
 use object_store::path::Path;
 use sealer::Objects;
 use streams::TableCopies;
@@ -22,6 +22,7 @@ pub(super) struct OwnCopies {
     pub(super) objects: Objects,
     /// With the name under which it knows the store. `None` if engines read the store's files in place.
     pub(super) cache: Option<(Cache, String)>,
+    pub(super) store: Option<CachedStore>,
 }
 
 impl TableCopies for OwnCopies {
@@ -31,6 +32,12 @@ impl TableCopies for OwnCopies {
         self.cache
             .iter()
             .try_for_each(|(cache, store)| cache.remove_where(store, |key| key.starts_with(&prefix)))
+    }
+
+    fn close_files(&self) {
+        if let Some(store) = &self.store {
+            store.close_files();
+        }
     }
 }
 

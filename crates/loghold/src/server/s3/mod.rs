@@ -178,6 +178,7 @@ impl Front {
         Arc::new(OwnCopies {
             objects: self.objects.clone(),
             cache: cache.zip(own.and_then(|own| own.cached_as.clone())),
+            store: own.map(|own| own.cached.clone()),
         })
     }
 
