@@ -17,7 +17,6 @@ impl From<Condition> for Trouble {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "it is a table with a row for each condition")]
 fn general_advice(concern: Concern) -> (&'static str, &'static str) {
     match concern {
         Concern::LogAway => {
