@@ -1,4 +1,4 @@
-//! What `apply` takes.
+//! Arguments of `loghold apply`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use quantity::parse_duration;
 
 use super::Blocks;
 
-/// The defaults, for the command line and the settings of `serve`.
+/// Defaults shared by the command line and the `[[apply]]` tables of the config file.
 pub(crate) const ALL_BLOCKS: &str = "0..";
 pub(crate) const CONSUMER: &str = "hold";
 pub(crate) const PATIENCE: &str = "30s";

@@ -1,10 +1,10 @@
-//! A directory as it is typed, or as a file of variables has it.
+//! Validates directory paths from the command line, the environment and the config file.
 
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
-/// Takes any path but one that was plainly meant otherwise.
+/// Returns a clap parser for directory paths that rejects the common mistakes found by [`misread`].
 pub(crate) fn dir() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| match misread(&path) {
         Some(problem) => Err(problem),
@@ -12,8 +12,8 @@ pub(crate) fn dir() -> impl TypedValueParser<Value = PathBuf> {
     })
 }
 
-/// What is wrong with a path that a shell or an environment file should have changed, and did not. `./` in front of it says that the
-/// name is meant as it stands.
+/// Describes an obvious mistake in a path: an unexpanded `~`, literal quotes, a trailing line break, or a URL. A `./`
+/// prefix allows a name that really begins with `~` or a quote.
 pub(crate) fn misread(path: &Path) -> Option<String> {
     let text = path.to_str()?;
     let quoted = |quote: char| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);

@@ -1,4 +1,4 @@
-//! What `loghold fleet` takes.
+//! Arguments of `loghold fleet`.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -110,11 +110,12 @@ const SIGN_EVERY: &str = "30s";
 const DRAIN: &str = "2m";
 
 impl JoinArguments {
-    /// Returns the arguments of a worker inside `serve`, which only the variables can set.
+    /// Builds the arguments of the fleet worker inside `serve`. That command has no flags for them, so they come from
+    /// environment variables.
     pub(crate) fn of_environment(fleet: Url) -> Result<JoinArguments, String> {
         fn variable<T, E: Display>(name: &str, parse: fn(&str) -> Result<T, E>) -> Result<Option<T>, String> {
-            let text = std::env::var(name).ok();
-            text.map(|text| parse(&text).map_err(|error| format!("{name} is {text:?}: {error}"))).transpose()
+            let Ok(text) = std::env::var(name) else { return Ok(None) };
+            parse(&text).map(Some).map_err(|error| format!("{name} is {text:?}: {error}"))
         }
         Ok(JoinArguments {
             meeting: Meeting { fleet },
@@ -218,20 +219,20 @@ pub(crate) struct PauseArguments {
     pub(crate) undo: bool,
 }
 
-/// Reads `N`, `RANGE=N`, `DATASET=N` or `DATASET:RANGE=N`; a range may end in `=LAST`.
+/// Parses `N`, `RANGE=N`, `DATASET=N` or `DATASET:RANGE=N`. A range may end in `=LAST`.
 fn parse_copies(text: &str) -> Result<Rule, String> {
     let text = text.trim();
-    let (what, copies) = text.rsplit_once('=').unwrap_or(("", text));
+    let (scope, copies) = text.rsplit_once('=').unwrap_or(("", text));
     let copies = copies.trim().parse().ok().filter(|copies| (0..=100).contains(copies));
     let copies: u32 = copies.ok_or("a number of copies is 0 to 100, such as 2 or eth=3")?;
-    let what = what.trim();
+    let scope = scope.trim();
     let all = 0..u64::MAX;
-    let (dataset, blocks) = match (what, parse_block_range_from(what)) {
+    let (dataset, blocks) = match (scope, parse_block_range_from(scope)) {
         ("", _) => (None, all),
         (_, Ok(blocks)) => (None, blocks),
-        _ => match what.rsplit_once(':') {
+        _ => match scope.rsplit_once(':') {
             Some((dataset, blocks)) => (Some(dataset), parse_block_range_from(blocks)?),
-            None => (Some(what), all),
+            None => (Some(scope), all),
         },
     };
     let before = (blocks.end < u64::MAX).then_some(blocks.end);

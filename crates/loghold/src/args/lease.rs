@@ -1,4 +1,4 @@
-//! What `lease`, `with` and `sql-init` take.
+//! Arguments of `loghold lease`, `loghold with` and `loghold sql-init`.
 
 use std::ffi::OsString;
 use std::time::Duration;

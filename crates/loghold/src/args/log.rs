@@ -1,4 +1,4 @@
-//! What `loghold log` takes: one definition for parsing, help, completions and man pages.
+//! Arguments of `loghold log`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -131,7 +131,8 @@ const TIME_HELP: &str = "\
 A TIME is an age (90s, 15m, 2h, 7d), a date (2026-01-31, 2026-01-31T12:00:00Z, or what `date -Iseconds` prints), \
 14:30, today, yesterday, or seconds since 1970. Without Z or an offset it is local time. Logs of format 1 have no times.";
 
-/// Reads how many of the last records are meant. Elsewhere `+3` says where to begin, which here is an id.
+/// Parses the record count of `-n`. `tail(1)` accepts `+3` as a start position, so that form gets a hint to use
+/// `--from`.
 fn parse_lines(text: &str) -> Result<u64, String> {
     if let Some(begin) = text.strip_prefix('+') {
         return Err(format!("to begin with record {begin}, write --from {begin}"));
@@ -167,26 +168,26 @@ pub(crate) struct ParametersArguments {
 }
 
 impl ParametersArguments {
-    /// The parameters; `None` when none was given.
+    /// Returns the log parameters, or `None` if no parameter was given.
     pub(crate) fn given(&self) -> Option<Parameters> {
         let is_given = *self != ParametersArguments::default();
         is_given.then(|| self.resolved())
     }
 
-    /// The parameters, with the format's defaults for those that were not given.
+    /// Returns the log parameters, with the format's defaults filled in.
     pub(crate) fn resolved(&self) -> Parameters {
-        let usual = match self.format_version {
+        let defaults = match self.format_version {
             Some(1) => Parameters::format_1(),
             _ => Parameters::format_2(),
         };
         Parameters {
-            format_version: usual.format_version,
-            size_per_index: self.size_per_index.unwrap_or(usual.size_per_index),
-            index_num_per_file: self.index_num_per_file.unwrap_or(usual.index_num_per_file),
-            index_file_num_per_dir: self.index_file_num_per_dir.unwrap_or(usual.index_file_num_per_dir),
-            max_size_data_file: self.max_size_data_file.unwrap_or(usual.max_size_data_file),
-            data_blk_size: self.data_blk_size.unwrap_or(usual.data_blk_size),
-            need_compress: self.need_compress.unwrap_or(usual.need_compress),
+            format_version: defaults.format_version,
+            size_per_index: self.size_per_index.unwrap_or(defaults.size_per_index),
+            index_num_per_file: self.index_num_per_file.unwrap_or(defaults.index_num_per_file),
+            index_file_num_per_dir: self.index_file_num_per_dir.unwrap_or(defaults.index_file_num_per_dir),
+            max_size_data_file: self.max_size_data_file.unwrap_or(defaults.max_size_data_file),
+            data_blk_size: self.data_blk_size.unwrap_or(defaults.data_blk_size),
+            need_compress: self.need_compress.unwrap_or(defaults.need_compress),
         }
     }
 }
@@ -213,7 +214,7 @@ impl From<Durability> for Level {
     }
 }
 
-/// Reads how the system schedules the threads that append.
+/// Returns a clap parser for the scheduling class of the appending threads.
 fn scheduling() -> impl TypedValueParser<Value = Scheduling> {
     let all = [Scheduling::Inherited, Scheduling::ShortSlice, Scheduling::Favoured, Scheduling::RealTime];
     PossibleValuesParser::new(all.map(Scheduling::name))

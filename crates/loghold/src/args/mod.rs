@@ -1,5 +1,4 @@
-//! The command line as it is typed: one definition for parsing, help, completions and man pages.
-//! No file, variable or clock is read here.
+//! The clap definition of the command line, used for parsing, help, completions and man pages.
 
 pub(crate) mod apply;
 pub(crate) mod dir;
@@ -32,7 +31,7 @@ use data_manager::dataset::Dataset;
 use data_manager::options::Mirror;
 use quantity::{parse_bytes, parse_duration, parse_rate};
 
-/// Half-open blocks. A name of its own, so that clap takes it for one value.
+/// A half-open block range.
 pub(crate) type Blocks = std::ops::Range<u64>;
 
 /// The whole command line.
@@ -46,7 +45,7 @@ pub(crate) struct Arguments {
     pub(crate) command: Command,
 }
 
-/// Over the options of what fetches.
+/// The help heading of the download options.
 const DOWNLOAD_HEADING: &str = "Download options";
 
 pub(crate) use self::scope::command;
@@ -132,7 +131,8 @@ pub(crate) enum Output {
     Parquet,
 }
 
-/// How this program prints results. The daemon makes the other two forms of [`Output`].
+/// The formats in which the CLI itself renders results. CSV and Parquet, the other values of [`Output`], are rendered
+/// by the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutputFormat {
     Table,
@@ -443,7 +443,7 @@ pub(crate) struct ImportArguments {
 mod tests {
     use super::*;
 
-    /// Those with a text after the options.
+    /// Collects the lines of `after_help` texts that are hard-wrapped in the middle of a sentence.
     fn with_long_lines(command: &clap::Command, found: &mut Vec<String>) {
         let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
@@ -454,8 +454,8 @@ mod tests {
                 found.push(format!("{}: {}", command.get_name(), pair[0]));
             }
         }
-        for below in command.get_subcommands() {
-            with_long_lines(below, found);
+        for subcommand in command.get_subcommands() {
+            with_long_lines(subcommand, found);
         }
     }
 

@@ -1,10 +1,10 @@
-//! Arguments of the commands that keep a log on several machines.
+//! Arguments of the commands that replicate a single log through NATS JetStream.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 
-/// The name of a relay as a consumer, unless it is given another.
+/// The default consumer name of a relay.
 pub(crate) const RELAY: &str = "relay";
 
 pub(super) const HELP: &str = "\
@@ -52,6 +52,6 @@ pub(crate) struct RelayArguments {
 fn parse_stream(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let is_name = !text.is_empty() && text.len() <= 100 && text.bytes().all(is_plain);
-    let what = "a stream's name has letters, digits, `-` and `_`";
-    if is_name { Ok(text.to_owned()) } else { Err(what.to_owned()) }
+    let message = "a stream's name has letters, digits, `-` and `_`";
+    if is_name { Ok(text.to_owned()) } else { Err(message.to_owned()) }
 }

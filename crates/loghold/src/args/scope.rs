@@ -1,15 +1,15 @@
-//! Which of the options that every command takes have an effect where: the help of a command shows those, and no others.
-//! A script that gives one to all of its commands still works.
+//! Tailors the help: groups the commands, and shows a global option only for the commands that it affects. Hidden
+//! options are still accepted, so a script can pass the same options to every command.
 
 use clap::{Arg, Command, CommandFactory};
 
 use super::Arguments;
 
-/// What fetches chunks, or may do so while it waits.
+/// Commands that download chunks, or may do so while they wait.
 const FETCHING: [&str; 8] =
     ["chunk get", "chunk verify", "chunk wait", "apply", "fleet join", "fleet follow", "serve", "config"];
 
-/// What has a data directory; a name stands for all below it.
+/// Commands that use a data directory. In all these lists, a command includes its subcommands.
 const WITH_DATA_DIR: [&str; 15] = [
     "chunk",
     "files",
@@ -28,33 +28,34 @@ const WITH_DATA_DIR: [&str; 15] = [
     "demo",
 ];
 
-/// What asks a store of sealed chunks.
+/// Commands that access a store of sealed chunks.
 const WITH_STORE: [&str; 8] = ["backup", "seal", "read", "find", "store", "fleet", "serve", "config"];
 
-/// The commands that send HTTP requests to a daemon.
+/// Commands that send HTTP requests to a server.
 const WITH_SERVER: [&str; 8] = ["append", "query", "sql", "tail", "streams", "stream", "status", "top"];
 
-/// What prints no results.
+/// Commands that print no results, so that `--output` has no effect.
 const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", "man"];
 
-/// Options that a command takes, and that few need there: `log init` shows the parameters.
+/// Pairs of a command and a help heading whose options are accepted but hidden there. `log init` documents the log
+/// parameters.
 const HIDDEN: [(&str, &str); 2] = [("log append", PARAMETERS), ("log import", PARAMETERS)];
 const PARAMETERS: &str = "Parameters, which never change";
 
-/// The commands of the help, by what people want to do.
+/// The command groups of the top-level help, each with its heading.
 const JOBS: [(&str, &[&str]); 3] = [
     ("Most people need these six", &["serve", "append", "query", "tail", "streams", "status"]),
     ("Look after the daemon and its streams", &["stream", "sql", "backup", "top", "config", "store"]),
     ("Learn more, or report a bug", &["demo", "man", "completions", "debug"]),
 ];
 
-/// The commands that streams do not need. The help only names them.
+/// Commands that users of named streams do not need. The top-level help lists only their names.
 const TOOLS: [(&str, &[&str]); 2] = [
     ("single logs", &["log", "seal", "read", "find"]),
     ("local chunks", &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet"]),
 ];
 
-/// The options of `serve` that streams do not need. Only its long help has them.
+/// Options of `serve` that users of named streams do not need. They appear in `--help`, but not in `-h`.
 const OF_TOOLS: [&str; 14] = [
     "bucket",
     "plan",
@@ -72,37 +73,42 @@ const OF_TOOLS: [&str; 14] = [
     "verbose",
 ];
 
-/// The whole command line, for parsing, help, completions and man pages.
+/// Builds the complete clap command, for parsing, help, completions and man pages.
 pub(crate) fn command() -> Command {
     let root = by_jobs(Arguments::command());
     let global: Vec<Arg> = root.get_arguments().filter(|arg| arg.is_global_set()).cloned().collect();
-    let names: Vec<String> = root.get_subcommands().map(|below| below.get_name().to_string()).collect();
-    names.iter().fold(root, |root, name| root.mut_subcommand(name, |below| scoped(below, name, &global)))
+    let names: Vec<String> =
+        root.get_subcommands().map(|subcommand| subcommand.get_name().to_string()).collect();
+    names
+        .iter()
+        .fold(root, |root, name| root.mut_subcommand(name, |subcommand| scoped(subcommand, name, &global)))
 }
 
-/// The program's help lists its commands by jobs, and leaves their options to them.
+/// Sets the template of the top-level help, which lists the commands in groups and omits all options.
 fn by_jobs(root: Command) -> Command {
     let heading = *root.get_styles().get_header();
     let line = |name: &&str| {
         let about = root.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
         format!("  {name:<12} {}\n", about.unwrap_or_default())
     };
-    let jobs = JOBS.map(|(job, names)| {
+    let groups = JOBS.map(|(group, names)| {
         let lines: String = names.iter().map(line).collect();
-        format!("{heading}{job}:{heading:#}\n{lines}\n")
+        format!("{heading}{group}:{heading:#}\n{lines}\n")
     });
     let usage = "{about}\n\n{usage-heading} loghold <COMMAND> [OPTIONS]\n\n";
     let tools = TOOLS.map(|(subject, names)| format!("  {subject:<12} {}\n", names.join(", "))).concat();
     let more = "`loghold COMMAND --help` describes a command and its options.{after-help}\n";
     root.help_template(format!(
         "{usage}{}{heading}Tools that streams do not need:{heading:#}\n{tools}\n{more}",
-        jobs.concat()
+        groups.concat()
     ))
 }
 
-/// A command at `path`, with the options that it takes from above as its own: shown or hidden.
+/// Copies the global options into the command at `path` and its subcommands, and hides the options that are irrelevant
+/// there.
 fn scoped(command: Command, path: &str, global: &[Arg]) -> Command {
-    let names: Vec<String> = command.get_subcommands().map(|below| below.get_name().to_string()).collect();
+    let names: Vec<String> =
+        command.get_subcommands().map(|subcommand| subcommand.get_name().to_string()).collect();
     let command = global.iter().fold(command, |command, arg| {
         command.arg(arg.clone().hide(arg.is_hide_set() || !has_effect(arg, path)))
     });
@@ -113,21 +119,23 @@ fn scoped(command: Command, path: &str, global: &[Arg]) -> Command {
         _ => arg,
     });
     names.iter().fold(command, |command, name| {
-        command.mut_subcommand(name, |below| scoped(below, &format!("{path} {name}"), global))
+        command.mut_subcommand(name, |subcommand| scoped(subcommand, &format!("{path} {name}"), global))
     })
 }
 
-/// Whether an option does something at a command, or at one below it.
+/// Returns whether a global option affects the command at `path`. A download option also counts if it affects a
+/// subcommand.
 fn has_effect(arg: &Arg, path: &str) -> bool {
-    let is_below = |place: &str, above: &str| {
-        place.strip_prefix(above).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    let is_below = |command: &str, parent: &str| {
+        command.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    let is_in = |places: &[&str]| places.iter().any(|place| is_below(path, place));
-    let is_in_or_above = |places: &[&str]| is_in(places) || places.iter().any(|place| is_below(place, path));
+    let is_in = |commands: &[&str]| commands.iter().any(|command| is_below(path, command));
+    let is_in_or_above =
+        |commands: &[&str]| is_in(commands) || commands.iter().any(|command| is_below(command, path));
     match arg.get_id().as_str() {
         "data_dir" => is_in(&WITH_DATA_DIR),
         "output" | "json" => !is_in(&WITHOUT_RESULTS),
-        // A listing and an assignment may lie on a server as well.
+        // `chunk import` may download a listing or an assignment over HTTP.
         "allow_private" => is_in_or_above(&FETCHING) || is_in(&["chunk import"]),
         "ca_file" => {
             is_in_or_above(&FETCHING) || is_in(&["chunk import"]) || is_in(&WITH_STORE) || is_in(&WITH_SERVER)
@@ -141,7 +149,7 @@ fn has_effect(arg: &Arg, path: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The ids of options that the help of a command shows.
+    /// Returns the ids of the options that a command's help shows.
     fn shown(path: &str) -> Vec<String> {
         let root = command();
         let found = path.split(' ').try_fold(&root, |above, name| above.find_subcommand(name)).unwrap();

@@ -1,4 +1,4 @@
-//! What `loghold seal`, `loghold find`, `loghold read` and `loghold store` take: one definition for parsing, help and man pages.
+//! Arguments of `loghold seal`, `loghold find`, `loghold read` and `loghold store`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueHint};
 
 use crate::args::dir::dir;
 
-/// Lines of at most 78 characters: a narrow terminal would break the plan, which people copy.
+/// The help of `seal`. Keep its lines within 78 characters: users copy the example plan, and wrapping would corrupt it.
 pub(crate) const SEAL_HELP: &str = "\
 A plan is a TOML file. `loghold seal --example` prints one for any log. Its
 table has columns = \"auto\": each record is one row, each key becomes a
@@ -118,7 +118,8 @@ pub(crate) struct SealArguments {
     pub(crate) why: bool,
 }
 
-// With these, a command reads the records after the last chunk too. A doc comment would replace its help.
+// Options that make a command read the unsealed records as well. This is not a doc comment, because clap would use one
+// as the command's help.
 #[derive(Debug, Args)]
 pub(crate) struct UnsealedArguments {
     /// The plan of the dataset, or - for stdin
@@ -250,8 +251,8 @@ pub(crate) struct CompactArguments {
     pub(crate) chunks_min: u32,
 }
 
-/// Parses the URL of a store, or the path of its directory. A name without a slash is only a path if there is
-/// such a directory, because it could also be meant as a bucket.
+/// Parses a store URL or a directory path. Text that starts with neither `/` nor `.` counts as a path only if that
+/// directory exists, because it might be a bucket name.
 pub(crate) fn parse_store(text: &str) -> Result<url::Url, String> {
     match url::Url::parse(text) {
         Err(url::ParseError::RelativeUrlWithoutBase)
@@ -266,7 +267,7 @@ pub(crate) fn parse_store(text: &str) -> Result<url::Url, String> {
     }
 }
 
-/// Returns the URL of a directory that was typed as a path.
+/// Converts a directory path into an absolute `file://` URL.
 pub(crate) fn directory_url(path: &str) -> Result<url::Url, String> {
     let path = std::path::absolute(path).map_err(|error| error.to_string())?;
     url::Url::from_directory_path(path).map_err(|()| "it is neither a URL nor a path".to_owned())

@@ -1,4 +1,4 @@
-//! What `serve` takes.
+//! Arguments of `loghold serve` and `loghold config`, and the parsers of their values.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -52,7 +52,8 @@ SIGTERM stops the server after the current requests are answered. SIGHUP makes i
 
 pub(crate) const NAMESPACE: &str = "default";
 
-/// The options of named streams that have a default. Without DIR they must not be given, so the parser does not fill them in.
+/// Defaults of the options for named streams. Clap does not fill them in, because these options are an error without
+/// DIR, and an explicit value must be distinguishable from a default.
 pub(crate) const STREAM_DEFAULTS: [(&str, &str); 10] = [
     ("ack", "disk"),
     ("put-every", "250ms"),
@@ -66,7 +67,7 @@ pub(crate) const STREAM_DEFAULTS: [(&str, &str); 10] = [
     ("streams-max", "1000"),
 ];
 
-/// Over options that few need.
+/// The help heading of rarely needed options.
 const ADVANCED: &str = "Advanced options";
 const ACCESS: &str = "Access";
 
@@ -238,13 +239,14 @@ pub(crate) struct ServeArguments {
 }
 
 fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
-    let (_, text) = STREAM_DEFAULTS.iter().find(|(known, _)| *known == name).expect("it has a default");
-    parse(text).expect("a default can be read")
+    let (_, text) =
+        STREAM_DEFAULTS.iter().find(|(option, _)| *option == name).expect("the option has a default");
+    parse(text).expect("the default is valid")
 }
 
 impl ServeArguments {
-    /// Returns how a journal is kept. Each transfer takes 16 MiB for the entries and for a checkpoint, and up to half as
-    /// much again while its bytes are compressed.
+    /// Returns the journal settings. The number of concurrent transfers scales with `memory`: each takes 16 MiB for
+    /// entries and for a checkpoint, and up to 50 % more during compression.
     pub(crate) fn journal(&self, memory: u64) -> JournalSettings {
         JournalSettings {
             ack: self.ack.unwrap_or_else(|| default("ack", parse_ack)),
@@ -253,7 +255,7 @@ impl ServeArguments {
         }
     }
 
-    /// Returns what holds for all named streams.
+    /// Returns the defaults and limits that apply to all named streams.
     pub(crate) fn rules(&self, global: &GlobalArguments) -> Rules {
         Rules {
             seal_after: self.seal_after.unwrap_or_else(|| default("seal-after", parse_duration)),
@@ -267,14 +269,14 @@ impl ServeArguments {
     }
 }
 
-/// The address at which the daemon listens to Kafka's clients.
+/// The value of `--kafka`: the listen address of the Kafka listener, or `off`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KafkaAddress {
     At(SocketAddr),
     Off,
 }
 
-/// The address at which other machines reach a listener. Its host has brackets if it is an IPv6 address.
+/// The address that a listener advertises to other machines. An IPv6 host is in brackets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Advertised {
     pub(crate) host: String,
@@ -295,20 +297,24 @@ pub(crate) fn parse_ack(text: &str) -> Result<Ack, String> {
     }
 }
 
-/// A standby takes three seconds without an entry for a missed sign of life.
+/// Parses `--put-every`. The maximum is 2 s, because a standby treats 3 s without a journal entry as a missed
+/// heartbeat.
 pub(crate) fn parse_put_every(text: &str) -> Result<Duration, String> {
-    let possible = Duration::from_millis(10)..=Duration::from_secs(2);
-    Some(parse_duration(text)?)
-        .filter(|time| possible.contains(time))
-        .ok_or_else(|| "it is between 10ms and 2s".to_owned())
+    let allowed = Duration::from_millis(10)..=Duration::from_secs(2);
+    let interval = parse_duration(text)?;
+    if !allowed.contains(&interval) {
+        return Err("it is between 10ms and 2s".to_owned());
+    }
+    Ok(interval)
 }
 
-/// Returns a host as it stands before a port.
+/// Parses a host without a port. An IPv6 address gets brackets, so that `:PORT` can be appended.
 pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let host = if text.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{text}]") } else { text.to_owned() };
-    let wrong = |_| "it is a name or an address that other daemons can connect to, without a port".to_owned();
-    parse_advertised(&format!("{host}:1")).map(|advertised| advertised.host).map_err(wrong)
+    let invalid =
+        |_| "it is a name or an address that other daemons can connect to, without a port".to_owned();
+    parse_advertised(&format!("{host}:1")).map(|advertised| advertised.host).map_err(invalid)
 }
 
 pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {
@@ -322,13 +328,14 @@ pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {
 
 pub(crate) fn parse_advertised(text: &str) -> Result<Advertised, String> {
     let is_host = |host: &str| url::Host::parse(host).is_ok() && !["0.0.0.0", "[::]"].contains(&host);
-    let parts = text.trim().rsplit_once(':').filter(|(host, _)| is_host(host));
-    let advertised = parts.and_then(|(host, port)| {
-        Some(Advertised { host: host.to_owned(), port: port.parse().ok().filter(|port| *port > 0)? })
-    });
-    advertised.ok_or_else(|| {
-        "it is an address that clients can connect to, such as loghold.example.com:9092".to_owned()
-    })
+    if let Some((host, port)) = text.trim().rsplit_once(':')
+        && is_host(host)
+        && let Ok(port) = port.parse::<u16>()
+        && port > 0
+    {
+        return Ok(Advertised { host: host.to_owned(), port });
+    }
+    Err("it is an address that clients can connect to, such as loghold.example.com:9092".to_owned())
 }
 
 pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
@@ -343,19 +350,23 @@ pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
 }
 
 pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
-    let (bytes, least) = (parse_bytes(text)?, show_bytes(Budget::BYTES_MIN));
+    let bytes = parse_bytes(text)?;
     if bytes < Budget::BYTES_MIN {
-        return Err(format!("that is {}, and the daemon needs {least} at least", show_bytes(bytes)));
+        let minimum = show_bytes(Budget::BYTES_MIN);
+        return Err(format!("that is {}, and the daemon needs {minimum} at least", show_bytes(bytes)));
     }
     Ok(bytes)
 }
 
-/// With less memory, the engine cannot read one row group.
+/// The minimum memory of a query. With less, the engine cannot read a single Parquet row group.
 pub(crate) const QUERY_BYTES_MIN: u64 = 128 << 20;
 
 pub(crate) fn parse_query_memory(text: &str) -> Result<u64, String> {
-    let least = || format!("a query needs {} at least", show_bytes(QUERY_BYTES_MIN));
-    Some(parse_bytes(text)?).filter(|bytes| *bytes >= QUERY_BYTES_MIN).ok_or_else(least)
+    let bytes = parse_bytes(text)?;
+    if bytes < QUERY_BYTES_MIN {
+        return Err(format!("a query needs {} at least", show_bytes(QUERY_BYTES_MIN)));
+    }
+    Ok(bytes)
 }
 
 pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
@@ -366,15 +377,17 @@ pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
         .ok_or_else(|| "it is a number from 0 to 256".to_owned())
 }
 
-/// The files of unsealed records are kept for no longer.
+/// Parses the query timeout. The maximum is the time for which a snapshot's files of unsealed records are retained.
 pub(crate) fn parse_query_time(text: &str) -> Result<Duration, String> {
-    let possible = Duration::from_millis(100)..=sealer::Objects::KEPT_FOR;
-    Some(parse_duration(text)?)
-        .filter(|time| possible.contains(time))
-        .ok_or_else(|| "it is between 100ms and 10m".to_owned())
+    let allowed = Duration::from_millis(100)..=sealer::Objects::KEPT_FOR;
+    let timeout = parse_duration(text)?;
+    if !allowed.contains(&timeout) {
+        return Err("it is between 100ms and 10m".to_owned());
+    }
+    Ok(timeout)
 }
 
-/// A bucket: what engines call it, and where it is.
+/// A value of `--bucket`: the name under which the S3 port serves a bucket, and the upstream URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BucketArgument {
     pub(crate) name: String,
@@ -382,7 +395,7 @@ pub(crate) struct BucketArgument {
 }
 
 impl BucketArgument {
-    /// A name for a bucket that nobody has named, from another name.
+    /// Derives a valid bucket name from `name` by replacing invalid characters with `-`.
     pub(crate) fn name_like(name: &str) -> String {
         name.replace(|letter: char| !(letter.is_ascii() && is_plain(letter as u8)), "-")
     }
@@ -396,7 +409,7 @@ pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
     let text = text.trim();
     let (name, url) = match text.split_once('=') {
         Some((name, url)) => (name.trim().to_owned(), url.trim().to_owned()),
-        // As it stands in a query.
+        // Accepts `s3://NAME`, the form that users copy from a SQL query.
         None => match text.strip_prefix("s3://") {
             Some(rest) => (rest.trim_end_matches('/').to_owned(), text.to_owned()),
             None => (text.to_owned(), format!("s3://{text}")),
@@ -409,8 +422,8 @@ pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
         Ok(url) => url,
         Err(_) => directory_url(&url)?,
     };
-    let has_place = if url.scheme() == "file" { url.to_file_path().is_ok() } else { url.has_host() };
-    if !has_place || !(url.scheme() == "file" || buckets::SCHEMES.contains(&url.scheme())) {
+    let has_location = if url.scheme() == "file" { url.to_file_path().is_ok() } else { url.has_host() };
+    if !has_location || !(url.scheme() == "file" || buckets::SCHEMES.contains(&url.scheme())) {
         return Err(
             "the URL is none of s3://BUCKET, gs://BUCKET, az://CONTAINER and file:///DIRECTORY".to_owned()
         );
@@ -434,10 +447,12 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
     if is_server { Ok(url) } else { Err("it is not of the form https://HOST".to_owned()) }
 }
 
-/// Where engines find the daemon: a URL, or an address as `--s3` takes it.
+/// Parses the address of a server's S3 port: a URL, or any form that `--s3` accepts.
 pub(crate) fn parse_daemon(text: &str) -> Result<Url, String> {
-    parse_endpoint(text)
-        .or_else(|error| parse_endpoint(&format!("http://{}", parse_address(text).map_err(|_| error)?)))
+    parse_endpoint(text).or_else(|url_error| {
+        let address = parse_address(text).map_err(|_| url_error)?;
+        parse_endpoint(&format!("http://{address}"))
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The settings from the command line and the environment.
+//! Resolves the global options and the environment into the settings of a command, mostly those of the hold (chunk
+//! cache).
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -15,18 +16,18 @@ use crate::args::dir::misread;
 use crate::args::{GlobalArguments, Output, OutputFormat};
 use crate::process::exit::{Failure, Outcome};
 
-/// The variable that names the data directories.
+/// The environment variable that lists the data directories.
 pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
-/// The file that marks the directory of `loghold serve DIR`, and the folder of its hold.
+/// The file that marks a directory of `loghold serve DIR`, and the subdirectory of its hold.
 const STREAMS_MARK: &str = "loghold.json";
 pub(crate) const HOLD_DIR: &str = "hold";
 
-/// The settings that commands use.
+/// The resolved global settings of a command.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     data_dirs: Vec<PathBuf>,
-    /// Without the data directories.
+    /// The hold's options, without the data directories.
     options: Options,
     pub(crate) format: OutputFormat,
     pub(crate) given: GlobalArguments,
@@ -45,15 +46,16 @@ impl Settings {
         } else {
             arguments.data_dir.clone()
         };
-        // The directory of named streams has its hold in a folder. Taken for a hold itself, it would seem empty and well.
-        let hold_in = |dir: PathBuf| {
+        // A directory of named streams keeps its hold in a subdirectory. Opened as a hold itself, it would look empty
+        // and healthy.
+        let hold_dir = |dir: PathBuf| {
             if dir.join(STREAMS_MARK).is_file() && dir.join(HOLD_DIR).is_dir() {
                 dir.join(HOLD_DIR)
             } else {
                 dir
             }
         };
-        let data_dirs = data_dirs.into_iter().map(hold_in).collect();
+        let data_dirs = data_dirs.into_iter().map(hold_dir).collect();
         let mut options = Options::new("");
         options.limits.bytes_per_second_max = arguments.limit_rate;
         if let Some(bytes) = arguments.keep_free {
@@ -98,21 +100,23 @@ impl Settings {
     }
 
     /// Returns the settings without the data directories whose disks are not mounted.
-    pub(crate) fn without(&self, away: &[AwayDir]) -> Settings {
-        let is_there =
-            |dir: &Path| std::path::absolute(dir).map_or(true, |dir| away.iter().all(|away| away.dir != dir));
+    pub(crate) fn without(&self, unmounted: &[AwayDir]) -> Settings {
+        let is_mounted = |dir: &Path| match std::path::absolute(dir) {
+            Ok(dir) => unmounted.iter().all(|other| other.dir != dir),
+            Err(_) => true,
+        };
         let mut settings = self.clone();
-        settings.data_dirs.retain(|dir| is_there(dir));
-        settings.given.data_dir.retain(|dir| is_there(dir));
+        settings.data_dirs.retain(|dir| is_mounted(dir));
+        settings.given.data_dir.retain(|dir| is_mounted(dir));
         settings
     }
 
-    /// Returns the settings with the data directories of others.
-    pub(crate) fn in_dirs_of(self, others: &Settings) -> Settings {
-        Settings { data_dirs: others.data_dirs.clone(), ..self }
+    /// Returns these settings with the data directories of `other`.
+    pub(crate) fn in_dirs_of(self, other: &Settings) -> Settings {
+        Settings { data_dirs: other.data_dirs.clone(), ..self }
     }
 
-    /// Returns the names of the options for downloads that were given.
+    /// Returns the names of the download options that the user has set.
     pub(crate) fn download_options(&self) -> impl Iterator<Item = &'static str> {
         let given = &self.given;
         let options = [
@@ -126,24 +130,24 @@ impl Settings {
         options.into_iter().filter(|(_, is_given)| *is_given).map(|(name, _)| name)
     }
 
-    /// Returns the parts for opening the hold. They include a source for local files, if these are allowed.
+    /// Returns the components for opening the hold. With `--allow-files`, they include the `file://` source.
     pub(crate) fn hold_parts(&self) -> Parts {
         if self.given.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
     }
 
-    /// Returns whether descriptors may name files of this machine.
+    /// Returns whether chunk descriptors may refer to local files.
     pub(crate) fn allows_files(&self) -> bool {
         self.given.allow_files
     }
 
-    /// Like [`Settings::hold_parts`], but always with a source for local files. This is for commands whose
-    /// user names the place to read from.
+    /// Like [`Settings::hold_parts`], but always with the `file://` source. For commands whose user names the source
+    /// explicitly.
     pub(crate) fn hold_parts_with_files() -> Parts {
         let file: Arc<dyn DataSource> = Arc::new(FileSource);
         Parts { sources: vec![("file".to_string(), file)], ..Parts::default() }
     }
 
-    /// Returns the data directories. There are none if none were named.
+    /// Returns the data directories, which are empty if the user has named none.
     pub(crate) fn data_dirs(&self) -> &[PathBuf] {
         &self.data_dirs
     }
@@ -153,7 +157,7 @@ impl Settings {
         self.store_at(url, None)
     }
 
-    /// Opens a store. If `endpoint` is given, it replaces that of the environment.
+    /// Opens a store. `endpoint` overrides the endpoint from the environment.
     pub(crate) fn store_at(&self, url: &str, endpoint: Option<&str>) -> Result<Store, chunk_store::Error> {
         let mut reach = Reach::default();
         reach.endpoint = endpoint.map(str::to_owned);
@@ -161,7 +165,7 @@ impl Settings {
         Store::open_by(url, &reach)
     }
 
-    /// Returns the options for asking sources without a hold.
+    /// Returns the network options for requests to a source without an open hold.
     pub(crate) fn source_options(&self) -> &Options {
         &self.options
     }

@@ -1,4 +1,5 @@
-//! The commands that ask a daemon about its streams: `append`, `tail`, `streams`, `stream`, `query` and `sql`.
+//! Arguments of the client commands for named streams: `append`, `tail`, `streams`, `stream`, `query`, `sql` and
+//! `backup`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -117,13 +118,13 @@ pub(crate) struct WatchedArguments {
 }
 
 impl WatchedArguments {
-    /// Returns the daemon that was named, or else the one that the other commands would ask.
+    /// Returns the server to contact: `--server`, else the value of the environment variable, else the default.
     pub(crate) fn server(&self, variable: Option<&str>) -> Result<ServerArguments, String> {
-        let usual = || parse_server(variable.unwrap_or(SERVER));
-        Ok(ServerArguments {
-            server: self.server.clone().map_or_else(usual, Ok)?,
-            token_file: self.token_file.clone(),
-        })
+        let server = match &self.server {
+            Some(server) => server.clone(),
+            None => parse_server(variable.unwrap_or(SERVER))?,
+        };
+        Ok(ServerArguments { server, token_file: self.token_file.clone() })
     }
 }
 
@@ -284,7 +285,7 @@ pub(crate) struct EraseArguments {
 #[derive(Debug, Args)]
 pub(crate) struct QueryArguments {
     #[arg(help = "The query [default: the SQL on stdin]")]
-    // A query may begin with a comment.
+    // A query may begin with a `--` comment, which is not a flag.
     #[arg(value_name = "SQL", allow_hyphen_values = true)]
     pub(crate) sql: Option<String>,
     #[command(flatten)]
@@ -294,14 +295,14 @@ pub(crate) struct QueryArguments {
 #[derive(Debug, Args)]
 pub(crate) struct SqlArguments {
     #[arg(help = "The query [default: the SQL on stdin, or DuckDB's shell on a terminal]")]
-    // A query may begin with a comment.
+    // A query may begin with a `--` comment, which is not a flag.
     #[arg(allow_hyphen_values = true)]
     pub(crate) query: Option<String>,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
 }
 
-/// The daemon judges a name. Only those are refused here that would change the path of a request.
+/// Rejects only the names that would change the URL path of a request. The server does the full validation.
 fn parse_name(text: &str) -> Result<String, String> {
     if matches!(text, "" | "." | "..") {
         return Err("a name has letters, digits, and . _ -".to_owned());
@@ -314,20 +315,20 @@ fn parse_setting(text: &str) -> Result<Setting, String> {
     Setting::parse(name, value)
 }
 
-/// Also takes the addresses of `serve --http`, because both read the same variable.
+/// Parses `--server`. Also accepts the listen addresses of `serve --http`, because both options read `LOGHOLD_HTTP`.
 fn parse_server(text: &str) -> Result<Url, String> {
     let text = text.trim();
-    let whole = match text.trim_start_matches(':').parse::<u16>() {
+    let full_url = match text.trim_start_matches(':').parse::<u16>() {
         Ok(port) => format!("http://127.0.0.1:{port}"),
         Err(_) if text.contains("://") => text.to_owned(),
         Err(_) => format!("http://{text}"),
     };
-    let whole = whole.replace("://0.0.0.0", "://127.0.0.1").replace("://[::]", "://[::1]");
+    let full_url = full_url.replace("://0.0.0.0", "://127.0.0.1").replace("://[::]", "://[::1]");
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https") && !url.authority().contains('@') && url.query().is_none()
     };
-    let form = || format!("a server has the form {SERVER}, and a token is given by itself");
-    Url::parse(&whole).ok().filter(is_plain).ok_or_else(form)
+    let usage = || format!("a server has the form {SERVER}, and a token is given by itself");
+    Url::parse(&full_url).ok().filter(is_plain).ok_or_else(usage)
 }
 
 #[cfg(test)]

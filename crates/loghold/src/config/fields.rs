@@ -1,4 +1,4 @@
-//! Finds the names of the fields that a type reads, to say "did you mean".
+//! Lists the serde field names of a struct, to reject unknown keys and suggest similar ones.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
@@ -11,7 +11,7 @@ pub(crate) fn fields_of<T: DeserializeOwned>() -> &'static [&'static str] {
     fields
 }
 
-/// Notes which fields it is asked for, and has none.
+/// A deserializer that records the field names passed to `deserialize_struct`, and then fails.
 struct Asked<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> Deserializer<'de> for Asked<'_> {

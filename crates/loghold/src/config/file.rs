@@ -1,4 +1,4 @@
-//! The keys of a settings file.
+//! The schema of the config file, and its TOML parsing.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::config::fields::fields_of;
 use crate::config::text::{Several, Text};
 use crate::text::mirror::parse_mirror;
 
-/// The keys at the top of the file.
+/// The top-level keys of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct File {
@@ -85,7 +85,7 @@ pub(super) struct ApplyTable {
     pub(super) patience: Option<Text>,
 }
 
-/// The options of all commands. They may stand at the top, and in each table.
+/// The global options, which are allowed at the top level and in each `[[seal]]` or `[[apply]]` table.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
@@ -102,7 +102,8 @@ pub(super) struct Global {
     mirror: Several<Text>,
 }
 
-/// Puts values of the file over defaults. The function says which options the user has given otherwise.
+/// Applies values from the config file over the defaults. The function returns whether the command line or the
+/// environment sets an option, in which case the file's value is ignored.
 pub(super) struct Over<'a>(pub(super) &'a dyn Fn(&str) -> bool);
 
 impl Over<'_> {
@@ -113,7 +114,9 @@ impl Over<'_> {
         text: Option<Text>,
         parse: fn(&str) -> Result<T, E>,
     ) -> Result<(), String> {
-        if let Some(text) = text.filter(|_| !self.0(key)) {
+        if !self.0(key)
+            && let Some(text) = text
+        {
             *setting = text.parse(key, parse)?.into();
         }
         Ok(())
@@ -138,20 +141,20 @@ impl Over<'_> {
 }
 
 impl Global {
-    pub(super) fn complete(self, over: &Over<'_>, global: &mut GlobalArguments) -> Result<(), String> {
+    pub(super) fn complete(self, overlay: &Over<'_>, global: &mut GlobalArguments) -> Result<(), String> {
         let connections = |text: &str| {
             text.parse::<u32>().ok().filter(|count| (1..=1024).contains(count)).ok_or("it is not in 1..=1024")
         };
-        over.all("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
-        over.switch("quiet", &mut global.quiet, self.quiet);
-        over.switch("verbose", &mut global.verbose, self.verbose);
-        over.switch("allow-private", &mut global.allow_private, self.allow_private);
-        over.switch("allow-files", &mut global.allow_files, self.allow_files);
-        over.one("limit-rate", &mut global.limit_rate, self.limit_rate, parse_rate)?;
-        over.one("keep-free", &mut global.keep_free, self.keep_free, parse_bytes)?;
-        over.one("connections", &mut global.connections, self.connections, connections)?;
-        over.all("ca-file", &mut global.ca_file, self.ca_file, path)?;
-        over.all("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
+        overlay.all("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
+        overlay.switch("quiet", &mut global.quiet, self.quiet);
+        overlay.switch("verbose", &mut global.verbose, self.verbose);
+        overlay.switch("allow-private", &mut global.allow_private, self.allow_private);
+        overlay.switch("allow-files", &mut global.allow_files, self.allow_files);
+        overlay.one("limit-rate", &mut global.limit_rate, self.limit_rate, parse_rate)?;
+        overlay.one("keep-free", &mut global.keep_free, self.keep_free, parse_bytes)?;
+        overlay.one("connections", &mut global.connections, self.connections, connections)?;
+        overlay.all("ca-file", &mut global.ca_file, self.ca_file, path)?;
+        overlay.all("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
         if global.quiet && global.verbose {
             Err("quiet and verbose contradict each other".to_owned())
         } else {
@@ -166,10 +169,13 @@ pub(super) fn path(text: &str) -> Result<PathBuf, String> {
 
 pub(super) fn parse_dir(text: &str) -> Result<PathBuf, String> {
     let dir = path(text)?;
-    misread(&dir).map_or(Ok(dir), Err)
+    match misread(&dir) {
+        Some(problem) => Err(problem),
+        None => Ok(dir),
+    }
 }
 
-/// Reads TOML, and spells all keys as options are spelt.
+/// Parses TOML, and normalizes all keys to the lowercase kebab-case of option names.
 pub(super) fn parse(text: &str) -> Result<Table, String> {
     let table = toml::from_str(text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
@@ -183,47 +189,48 @@ pub(super) fn parse(text: &str) -> Result<Table, String> {
 }
 
 fn respelt(table: Table) -> Result<Table, String> {
-    fn within(value: Value) -> Result<Value, String> {
+    fn normalize_value(value: Value) -> Result<Value, String> {
         match value {
             Value::Table(table) => respelt(table).map(Value::Table),
             Value::Array(values) => {
-                values.into_iter().map(within).collect::<Result<_, _>>().map(Value::Array)
+                values.into_iter().map(normalize_value).collect::<Result<_, _>>().map(Value::Array)
             }
             value => Ok(value),
         }
     }
-    let mut spelt = Table::new();
+    let mut normalized = Table::new();
     for (key, value) in table {
-        if spelt.insert(key.replace('_', "-").to_ascii_lowercase(), within(value)?).is_some() {
+        if normalized.insert(key.replace('_', "-").to_ascii_lowercase(), normalize_value(value)?).is_some() {
             return Err(format!("{key} is given twice"));
         }
     }
-    Ok(spelt)
+    Ok(normalized)
 }
 
-/// Reads a table that has the keys of two types, and no others.
+/// Deserializes a table as both `A` and `B`, and rejects keys that belong to neither.
 pub(super) fn read_table<A: DeserializeOwned, B: DeserializeOwned>(table: &Table) -> Result<(A, B), String> {
     let known = [fields_of::<A>(), fields_of::<B>()].concat();
     if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
-        let meant = nearest(key, &known).map(|meant| format!(": did you mean {meant}?"));
-        return Err(format!("there is no setting {key}{}", meant.unwrap_or_default()));
+        let suggestion = nearest(key, &known).map(|similar| format!(": did you mean {similar}?"));
+        return Err(format!("there is no setting {key}{}", suggestion.unwrap_or_default()));
     }
     Ok((read(table)?, read(table)?))
 }
 
 fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
     serde_path_to_error::deserialize(Value::Table(table.clone())).map_err(|error| {
-        let (key, said) = (error.path().to_string(), error.inner().message());
-        match said.strip_prefix("missing field ") {
+        let key = error.path().to_string();
+        let message = error.inner().message();
+        match message.strip_prefix("missing field ") {
             Some(missing) => format!("the setting {} is missing", missing.trim_matches('`')),
-            None if said.contains("expected a boolean") => format!("{key} is true or false"),
-            None if said.contains("expected a map") => format!("[[{key}]] is a table"),
+            None if message.contains("expected a boolean") => format!("{key} is true or false"),
+            None if message.contains("expected a map") => format!("[[{key}]] is a table"),
             None => format!("{key} has no value that this setting takes"),
         }
     })
 }
 
-/// Returns the values of an array, or the only value, as they would be typed. A switch that is off has none.
+/// Converts a TOML value or array to command-line values. `false` yields no value.
 pub(super) fn typed(value: &Value) -> Vec<String> {
     match value {
         Value::Array(values) => values.iter().flat_map(typed).collect(),
@@ -234,7 +241,7 @@ pub(super) fn typed(value: &Value) -> Vec<String> {
     }
 }
 
-/// Returns the command that does the work of a table.
+/// Returns the command line that is equivalent to a `[[seal]]` or `[[apply]]` table.
 pub(super) fn shown_job(command: &str, table: &Table) -> String {
     let words = table.iter().flat_map(|(key, value)| {
         typed(value)

@@ -16,11 +16,11 @@ use crate::terminal::output::print_rows;
 
 const HEADINGS: [&str; 3] = ["SETTING", "VALUE", "FROM"];
 
-/// Options that only concern one run, or name the file itself. They cannot be in the file.
+/// Options that are not allowed in the config file, because they apply to a single run or name the file itself.
 pub(super) const OF_THE_RUN: [&str; 7] =
     ["take-over", "config", "output", "json", "color", "help", "version"];
 
-/// A setting, and where it comes from. Its fields are an interface.
+/// A row of `config show`: a setting and its origin. The JSON field names are a stable interface.
 #[derive(Debug, Serialize, PartialEq, Eq)]
 struct Setting {
     name: String,
@@ -28,32 +28,40 @@ struct Setting {
     origin: String,
 }
 
-pub(crate) fn show(ConfigCommand::Show { origin, serve }: &ConfigCommand, own: &Settings) -> Outcome<Exit> {
-    let given = args::command().get_matches();
-    let (_, config) = completed(&given)?;
+pub(crate) fn show(
+    ConfigCommand::Show { origin, serve }: &ConfigCommand,
+    command_settings: &Settings,
+) -> Outcome<Exit> {
+    let matches = args::command().get_matches();
+    let (_, config) = completed(&matches)?;
     let file = serve.config.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
     let mut settings =
-        options_of_serve(&given).map(|given| settings(given, &config, &file)).unwrap_or_default();
+        options_of_serve(&matches).map(|matches| settings(matches, &config, &file)).unwrap_or_default();
     add_those_of_streams(&mut settings);
     for setting in &mut settings {
         setting.value = setting.value.split(' ').map(without_secrets).collect::<Vec<_>>().join(" ");
     }
     let columns = if *origin { 3 } else { 2 };
-    print_rows(own.format, HEADINGS.get(..columns).unwrap_or_default(), &settings, |setting| {
+    print_rows(command_settings.format, HEADINGS.get(..columns).unwrap_or_default(), &settings, |setting| {
         let cells = [&setting.name, &setting.value, &setting.origin];
         cells.into_iter().take(columns).cloned().collect()
     })
 }
 
-/// Adds what holds for named streams where no option says otherwise.
+/// Adds the settings of named streams that no option has set: the store and namespace saved at the first start, and the
+/// defaults.
 fn add_those_of_streams(settings: &mut Vec<Setting>) {
     let Some(dir) = settings.iter().find(|setting| setting.name == "dir") else { return };
     let claim = Identity::of(dir.value.as_ref()).ok().flatten().and_then(|identity| identity.claim);
-    let stored = claim
-        .iter()
-        .flat_map(|claim| [("store", claim.store.as_deref()), ("namespace", Some(claim.namespace.as_str()))]);
-    let stored = stored.filter_map(|(name, value)| Some((name, value?, "the first start")));
-    for (name, value, origin) in stored.chain(STREAM_DEFAULTS.map(|(name, value)| (name, value, "default"))) {
+    let mut fallbacks = Vec::new();
+    if let Some(claim) = &claim {
+        if let Some(store) = claim.store.as_deref() {
+            fallbacks.push(("store", store, "the first start"));
+        }
+        fallbacks.push(("namespace", claim.namespace.as_str(), "the first start"));
+    }
+    fallbacks.extend(STREAM_DEFAULTS.map(|(name, value)| (name, value, "default")));
+    for (name, value, origin) in fallbacks {
         if settings.iter().all(|setting| setting.name != name) {
             settings.push(Setting {
                 name: name.to_owned(),
@@ -72,9 +80,14 @@ pub(super) fn options() -> Vec<Arg> {
 fn settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Setting> {
     let setting = |arg: &Arg| {
         let id = arg.get_id().as_str();
-        let name = Some(arg.get_long().unwrap_or(id)).filter(|name| !OF_THE_RUN.contains(name))?;
-        let in_file =
-            config.table.get(name).filter(|_| !is_given(serve, name)).map(typed).unwrap_or_default();
+        let name = arg.get_long().unwrap_or(id);
+        if OF_THE_RUN.contains(&name) {
+            return None;
+        }
+        let in_file = match config.table.get(name) {
+            Some(value) if !is_given(serve, name) => typed(value),
+            _ => Vec::new(),
+        };
         if !in_file.is_empty() {
             return Some(Setting {
                 name: name.to_owned(),
@@ -86,7 +99,7 @@ fn settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Setting> {
             ValueSource::CommandLine => "command line".to_owned(),
             ValueSource::EnvVariable => arg.get_env().unwrap_or_default().to_string_lossy().into_owned(),
             _ if arg.get_action().takes_values() => "default".to_owned(),
-            // A switch that is off.
+            // A boolean flag that is off is not listed.
             _ => return None,
         };
         let values = serve.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
@@ -94,9 +107,12 @@ fn settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Setting> {
     };
     let mut settings: Vec<Setting> = options().iter().filter_map(setting).collect();
     let has_dirs = settings.iter().any(|setting| setting.name == "data-dir");
-    if let Some(dirs) = std::env::var_os(DATA_DIR_VARIABLE).filter(|_| !has_dirs) {
-        let (name, value) = ("data-dir".to_owned(), dirs.to_string_lossy().into_owned());
-        settings.push(Setting { name, value, origin: DATA_DIR_VARIABLE.to_owned() });
+    if !has_dirs && let Some(dirs) = std::env::var_os(DATA_DIR_VARIABLE) {
+        settings.push(Setting {
+            name: "data-dir".to_owned(),
+            value: dirs.to_string_lossy().into_owned(),
+            origin: DATA_DIR_VARIABLE.to_owned(),
+        });
     }
     let jobs =
         config.followers.iter().map(|job| &job.shown).chain(config.sealers.iter().map(|job| &job.shown));

@@ -1,4 +1,4 @@
-//! The values in a settings file. Each is read by the same function as its option on the command line.
+//! Unparsed values of the config file. Each is later parsed by the same function as its command-line option.
 
 use std::fmt::Display;
 
@@ -6,11 +6,11 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use toml::Value;
 
-/// A text, or a whole number as text.
+/// A TOML string, or a TOML integer converted to a string.
 #[derive(Debug)]
 pub(super) struct Text(pub(super) String);
 
-/// An array of values, or a single one.
+/// A TOML array, or a single value treated as an array of one.
 #[derive(Debug)]
 pub(super) struct Several<T>(pub(super) Vec<T>);
 
@@ -25,8 +25,8 @@ impl Text {
 }
 
 impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Text, D::Error> {
-        match Value::deserialize(from)? {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text, D::Error> {
+        match Value::deserialize(deserializer)? {
             Value::String(text) => Ok(Text(text)),
             Value::Integer(number) => Ok(Text(number.to_string())),
             _ => Err(D::Error::custom("it is no text")),
@@ -35,8 +35,8 @@ impl<'de> Deserialize<'de> for Text {
 }
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Several<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Several<T>, D::Error> {
-        let values = match Value::deserialize(from)? {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Several<T>, D::Error> {
+        let values = match Value::deserialize(deserializer)? {
             Value::Array(values) => values,
             value => vec![value],
         };

@@ -1,6 +1,7 @@
-//! The code and the next step for each condition of a stream. Pure.
+//! Maps each health condition of a stream to its code and to advice for the operator. No I/O.
 //!
-//! A named stream has no plan, and its commands take its name. So its advice differs from that for a log of `--log`.
+//! A named stream has no plan file, and its commands take its name, so its advice differs from that for a single log
+//! (`--log`).
 
 use streams::{Concern, Condition};
 
@@ -9,16 +10,18 @@ use crate::health::trouble::Trouble;
 const TAKE_OVER: &str = "If the log was only moved, put it back. If it cannot be opened and `loghold log repair` does not help, move it away. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
 
 impl From<Condition> for Trouble {
-    fn from(Condition { concern, what, stream, consumer, needs_take_over }: Condition) -> Trouble {
-        let (code, general) = general_advice(concern);
-        let own = stream.as_deref().and_then(|name| advice_for_stream(concern, name, consumer.as_deref()));
-        let advice = if needs_take_over { TAKE_OVER } else { own.as_deref().unwrap_or(general) };
-        Trouble { stream, ..Trouble::new(code, what, advice) }
+    fn from(condition: Condition) -> Trouble {
+        let Condition { concern: kind, what: message, stream, consumer, needs_take_over } = condition;
+        let (code, general) = general_advice(kind);
+        let specific = stream.as_deref().and_then(|name| advice_for_stream(kind, name, consumer.as_deref()));
+        let advice = if needs_take_over { TAKE_OVER } else { specific.as_deref().unwrap_or(general) };
+        Trouble { stream, ..Trouble::new(code, message, advice) }
     }
 }
 
-fn general_advice(concern: Concern) -> (&'static str, &'static str) {
-    match concern {
+/// Returns the code of a condition, and the advice that applies unless there is one specific to named streams.
+fn general_advice(kind: Concern) -> (&'static str, &'static str) {
+    match kind {
         Concern::LogAway => {
             ("log_away", "Mount the disk, or put the directory back. The daemon then continues by itself.")
         }
@@ -103,23 +106,23 @@ fn general_advice(concern: Concern) -> (&'static str, &'static str) {
     }
 }
 
-fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Option<String> {
-    // A name that begins with a dash would be taken for an option.
+fn advice_for_stream(kind: Concern, name: &str, consumer: Option<&str>) -> Option<String> {
+    // In the suggested command, a name that begins with a dash would be parsed as an option.
     let name = if name.starts_with('-') || consumer.is_some_and(|consumer| consumer.starts_with('-')) {
         format!("-- {name}")
     } else {
         name.to_owned()
     };
-    let give_up = format!("`loghold stream accept-loss {name}`");
-    Some(match concern {
+    let accept_loss = format!("`loghold stream accept-loss {name}`");
+    Some(match kind {
         Concern::SealerFailing => {
             format!(
-                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, or a record is damaged, see {give_up}."
+                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, or a record is damaged, see {accept_loss}."
             )
         }
         Concern::TableFailing => {
             format!(
-                "Check that the store answers. If it has lost files, or a record is damaged, {give_up} mends what it can, and gives up the rest."
+                "Check that the store answers. If it has lost files, or a record is damaged, {accept_loss} mends what it can, and gives up the rest."
             )
         }
         Concern::TablePaused => format!(
@@ -127,12 +130,12 @@ fn advice_for_stream(concern: Concern, name: &str, consumer: Option<&str>) -> Op
         ),
         Concern::FilesMissing => {
             format!(
-                "Put them back from a backup, or run {give_up}, which seals them again from the log, and gives up the rest."
+                "Put them back from a backup, or run {accept_loss}, which seals them again from the log, and gives up the rest."
             )
         }
         Concern::UpkeepFailing => {
             format!(
-                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {give_up} mends it or gives it up."
+                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {accept_loss} mends it or gives it up."
             )
         }
         Concern::ExpiryHeld => format!(

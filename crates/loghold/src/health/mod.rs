@@ -1,4 +1,4 @@
-//! What needs care in this process: in its hold, in its fleet, and in the parts of `serve`.
+//! Collects the health conditions of this process: of its hold (chunk cache), its fleet, and the components of `serve`.
 
 mod advice;
 pub(crate) mod outlook;
@@ -16,25 +16,26 @@ use crate::health::outlook::KnownFleet;
 use crate::health::trouble::{Trouble, troubles};
 use crate::reports::table::{PlannedTable, StreamsReport};
 
-/// The parts of `serve` besides its hold.
+/// The components of `serve` other than the hold, as health checks and status reports see them.
 pub(crate) trait Parts: fmt::Debug + Send + Sync {
-    /// Asks each part what is wrong with it now. None of them waits for a disk or a store.
+    /// Returns the current health conditions of all components. Never blocks on a disk or a store.
     fn troubles(&self) -> Vec<Trouble>;
 
-    /// Returns the named streams, if the daemon has a directory for them. It may wait for the disk.
+    /// Returns the report on the named streams, if the server has a directory for them. May block on the disk.
     fn streams(&self) -> Option<StreamsReport>;
 
-    /// Returns the tables of its plans. It may wait for the disk.
+    /// Returns the tables that the server's sealing plans define. May block on the disk.
     fn tables(&self) -> Vec<PlannedTable>;
 }
 
-/// Whom to ask what needs care. Cloning is cheap.
+/// A handle for querying the health of this process. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
-    /// `None` in a command that has a process of its own.
+    /// `None` in a standalone command, which runs outside `serve`.
     parts: Option<Weak<dyn Parts>>,
     pub(crate) fleet: KnownFleet,
-    /// Since when there has been a problem with each code. Only a daemon is asked repeatedly.
+    /// When each active condition code was first seen, in monotonic milliseconds. Tracked only in a server, which is
+    /// polled repeatedly.
     since: Arc<Mutex<BTreeMap<Cow<'static, str>, u64>>>,
 }
 
@@ -43,25 +44,27 @@ impl Health {
         Health { parts: Some(parts), ..Health::default() }
     }
 
-    /// Returns the other parts of `serve`, if this is its process.
+    /// Returns the server's components, or `None` outside `serve`.
     pub(crate) fn parts(&self) -> Option<Arc<dyn Parts>> {
         self.parts.as_ref().and_then(Weak::upgrade)
     }
 
-    /// Returns what needs care now.
+    /// Returns the current health conditions. In a server, each also says how long it has lasted.
     pub(crate) fn troubles(&self, hold: &Hold) -> Vec<Trouble> {
-        let mut troubles = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
-        troubles.extend(self.fleet.outlook().iter().flat_map(outlook::troubles));
-        troubles.extend(self.fleet.trouble_of_store());
-        let Some(parts) = self.parts() else { return troubles };
-        troubles.extend(parts.troubles());
-        let now = Clock::system().monotonic_coarse_ms();
-        let mut since = locked(&self.since);
-        since.retain(|code, _| troubles.iter().any(|trouble| trouble.code == *code));
-        for trouble in &mut troubles {
-            let began = *since.entry(trouble.code.clone()).or_insert(now);
-            trouble.for_ms = Some(now.saturating_sub(began));
+        let mut conditions = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
+        if let Some(outlook) = self.fleet.outlook() {
+            conditions.extend(outlook::troubles(&outlook));
         }
-        troubles
+        conditions.extend(self.fleet.trouble_of_store());
+        let Some(components) = self.parts() else { return conditions };
+        conditions.extend(components.troubles());
+        let now = Clock::system().monotonic_coarse_ms();
+        let mut first_seen = locked(&self.since);
+        first_seen.retain(|code, _| conditions.iter().any(|condition| condition.code == *code));
+        for condition in &mut conditions {
+            let began = *first_seen.entry(condition.code.clone()).or_insert(now);
+            condition.for_ms = Some(now.saturating_sub(began));
+        }
+        conditions
     }
 }

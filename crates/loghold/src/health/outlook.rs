@@ -1,4 +1,4 @@
-//! What the worker of this process knows of its fleet, for the status and the metrics.
+//! The fleet state as last seen by this process's worker, for the status and the metrics.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,76 +9,83 @@ use quantity::show_duration;
 
 use crate::health::trouble::Trouble;
 
-/// The problems of a fleet. All of its workers report them, but they are not problems of one worker.
+/// The codes of fleet-wide conditions. Every worker reports them, but they are not specific to any worker.
 pub(crate) const CODES: [&str; 4] = ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
 
-/// The state of the fleet, its newest plan, and a store of its own that is gone.
-type Known = (Option<Outlook>, Option<Arc<Plan>>, Option<String>);
+/// What the worker saw of its fleet in its last step.
+#[derive(Debug, Default)]
+pub(crate) struct FleetObservation {
+    /// The planner's last survey of the fleet, and its age.
+    pub(crate) outlook: Option<Outlook>,
+    pub(crate) newest_plan: Option<Arc<Plan>>,
+    /// A store that has lost the manifests of this worker's chunks.
+    pub(crate) lost_store: Option<String>,
+}
 
-/// What the worker of this process knows, while it runs. Cloning is cheap.
+/// The worker's latest [`FleetObservation`], which is empty unless a worker is running. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownFleet(Arc<Mutex<Known>>);
+pub(crate) struct KnownFleet(Arc<Mutex<FleetObservation>>);
 
-/// Withdraws what the worker knows when it ends.
+/// A guard that clears the published fleet state when the worker exits.
 pub(crate) struct Withdrawal(pub(crate) KnownFleet);
 
 impl KnownFleet {
-    pub(crate) fn publish(&self, known: Known) {
-        *locked(&self.0) = known;
+    pub(crate) fn publish(&self, observation: FleetObservation) {
+        *locked(&self.0) = observation;
     }
 
     pub(crate) fn outlook(&self) -> Option<Outlook> {
-        locked(&self.0).0.clone()
+        locked(&self.0).outlook.clone()
     }
 
     pub(crate) fn trouble_of_store(&self) -> Option<Trouble> {
-        let what = format!(
+        let message = format!(
             "the store {} has lost the manifests of this worker's chunks",
-            locked(&self.0).2.as_ref()?
+            locked(&self.0).lost_store.as_ref()?
         );
         let advice = "If its stream was removed, stop this worker and remove its data directory. Otherwise put the store back.";
-        Some(Trouble::new("fleet_store_gone", what, advice))
+        Some(Trouble::new("fleet_store_gone", message, advice))
     }
 
     /// Returns the newest plan that the worker has read.
     pub(crate) fn newest_plan(&self) -> Option<Arc<Plan>> {
-        locked(&self.0).1.clone()
+        locked(&self.0).newest_plan.clone()
     }
 }
 
 impl Drop for Withdrawal {
     fn drop(&mut self) {
-        self.0.publish(Known::default());
+        self.0.publish(FleetObservation::default());
     }
 }
 
 pub(crate) fn troubles(outlook: &Outlook) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
-    let mut add = |code, what, advice| troubles.push(Trouble::new(code, what, advice));
+    let mut conditions = Vec::new();
+    let mut add = |code, message, advice| conditions.push(Trouble::new(code, message, advice));
     let survey = &outlook.survey;
     if outlook.is_stopped() {
-        // Without fractions of a second, the text changes less often.
+        // Truncated to whole seconds, so that the message changes less often.
         let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
-        let what = format!("no planner has looked at the fleet for {quiet}");
+        let message = format!("no planner has looked at the fleet for {quiet}");
         add(
             "planner_stopped",
-            what,
+            message,
             "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
         );
     } else if survey.is_frozen {
-        let what = format!("no chunk is moved, because {} workers are silent", survey.workers_silent);
+        let message = format!("no chunk is moved, because {} workers are silent", survey.workers_silent);
         let advice = "Start them again. Give up those that will not come back with `loghold fleet drain`.";
-        add("planner_frozen", what, advice);
+        add("planner_frozen", message, advice);
     }
     if survey.workers_lost > 0 {
-        let what = format!("workers of the fleet are lost: {}", survey.workers_lost);
-        add("workers_lost", what, "Start them again, or give them up with `loghold fleet drain`.");
+        let message = format!("workers of the fleet are lost: {}", survey.workers_lost);
+        add("workers_lost", message, "Start them again, or give them up with `loghold fleet drain`.");
     }
     if survey.copies_overdue > 0 {
-        let what = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
-        add("copies_missing", what, "`loghold fleet status` shows which workers lack them, and why.");
+        let message = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
+        add("copies_missing", message, "`loghold fleet status` shows which workers lack them, and why.");
     }
-    troubles
+    conditions
 }
 
 #[cfg(test)]
@@ -89,12 +96,15 @@ mod tests {
 
     #[test]
     fn each_trouble_of_a_fleet_has_its_code() {
-        let codes =
-            |outlook: &Outlook| troubles(outlook).into_iter().map(|trouble| trouble.code).collect::<Vec<_>>();
+        let codes = |outlook: &Outlook| {
+            troubles(outlook).into_iter().map(|condition| condition.code).collect::<Vec<_>>()
+        };
         let survey = Survey { look: 1, silent_after_ms: 9, ..Survey::default() };
         let mut outlook = Outlook::of(survey, Duration::ZERO);
         assert!(codes(&outlook).is_empty());
-        (outlook.survey.is_frozen, outlook.survey.workers_lost, outlook.survey.copies_overdue) = (true, 1, 2);
+        outlook.survey.is_frozen = true;
+        outlook.survey.workers_lost = 1;
+        outlook.survey.copies_overdue = 2;
         assert_eq!(codes(&outlook), CODES[1..]);
         outlook.quiet_for = Duration::from_millis(10);
         assert_eq!(codes(&outlook), [CODES[0], CODES[2], CODES[3]]);

@@ -1,4 +1,4 @@
-//! What needs care, and what to do about it. Pure.
+//! Health conditions: their codes and severities, and the conditions of the hold (chunk cache). No I/O.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,12 +8,12 @@ use quantity::counted;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The severity of what cannot wait, as in the alerts.
+/// The alert severity of a condition that needs immediate attention.
 const PAGE: &str = "page";
-/// The severity of what can wait until tomorrow.
+/// The alert severity of a condition that can wait until the next day.
 const TICKET: &str = "ticket";
 
-/// All codes of problems, with their severity. Each has a metric, even while there is no such problem.
+/// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
 pub(crate) const CODES: [(&str, &str); 39] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
@@ -76,19 +76,19 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
-    pub(crate) fn new(code: &'static str, what: String, advice: &str) -> Trouble {
-        let severity = CODES.iter().find(|(known, _)| *known == code).map_or(PAGE, |(_, severity)| severity);
+    pub(crate) fn new(code: &'static str, message: String, advice: &str) -> Trouble {
+        let severity = CODES.iter().find(|(other, _)| *other == code).map_or(PAGE, |(_, severity)| severity);
         Trouble {
             code: code.into(),
             severity: severity.into(),
-            what,
+            what: message,
             advice: advice.into(),
             stream: None,
             for_ms: None,
         }
     }
 
-    /// Leaves only its code, for a caller who must not know the rest.
+    /// Redacts the message and the advice, for a caller whose token lacks the `monitor` scope.
     pub(crate) fn hide_details(&mut self) {
         self.what = format!("the daemon has the condition {}", self.code);
         "A token with the scope monitor shows more.".clone_into(&mut self.advice);
@@ -102,42 +102,46 @@ impl fmt::Display for Trouble {
 }
 
 pub(crate) fn troubles(totals: &Totals, dirs: &[DataDirStatus], sources: &[SourceStatus]) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
-    let mut add = |code, what, advice| troubles.push(Trouble::new(code, what, advice));
+    let mut conditions = Vec::new();
+    let mut add = |code, message, advice| conditions.push(Trouble::new(code, message, advice));
     for dir in dirs {
         let Some(reason) = &dir.paused else { continue };
-        let shown = dir.path.display();
+        let path = dir.path.display();
         if dir.until_restart {
-            let what = format!("downloads into {shown} wait: {reason}");
-            add("disk_failed", what, "Restart the program. If this happens again, replace the disk.");
+            let message = format!("downloads into {path} wait: {reason}");
+            add("disk_failed", message, "Restart the program. If this happens again, replace the disk.");
         } else {
-            // The report on the disk has the numbers.
-            let what = format!("the disk of {shown} is full for downloads");
-            add("disk_full", what, "Make room on it. The downloads continue by themselves.");
+            // The byte counts are in the data directory's own report.
+            let message = format!("the disk of {path} is full for downloads");
+            add("disk_full", message, "Make room on it. The downloads continue by themselves.");
         }
     }
     if totals.failed > 0 {
-        let what = format!("{} could not be fetched", counted(totals.failed, "chunk"));
-        add("fetch_failed", what, "Each is tried again. `loghold chunk ls --state failed` has the reasons.");
+        let message = format!("{} could not be fetched", counted(totals.failed, "chunk"));
+        add(
+            "fetch_failed",
+            message,
+            "Each is tried again. `loghold chunk ls --state failed` has the reasons.",
+        );
     }
     if totals.away > 0 {
-        let what = format!("{} cannot be found or read on the disk", counted(totals.away, "chunk"));
+        let message = format!("{} cannot be found or read on the disk", counted(totals.away, "chunk"));
         add(
             "chunks_away",
-            what,
+            message,
             "Mount the disk, or move the files back. If they are gone for good, `loghold chunk rm` forgets them.",
         );
     }
     if totals.unhealed > 0 {
-        let what = format!("{} damaged, and not whole again yet", counted(totals.unhealed, "chunk"));
-        add("chunks_damaged", what, "`loghold chunk verify` says why. Check the disk too.");
+        let message = format!("{} damaged, and not whole again yet", counted(totals.unhealed, "chunk"));
+        add("chunks_damaged", message, "`loghold chunk verify` says why. Check the disk too.");
     }
     for source in sources.iter().filter(|source| source.closed_for.is_some()) {
-        let why = source.last_error.as_deref().unwrap_or("it fails");
-        let what = format!("{} is paused for a while: {why}", source.source);
-        add("source_failing", what, "Check the source, or name another one with `--mirror`.");
+        let reason = source.last_error.as_deref().unwrap_or("it fails");
+        let message = format!("{} is paused for a while: {reason}", source.source);
+        add("source_failing", message, "Check the source, or name another one with `--mirror`.");
     }
-    troubles
+    conditions
 }
 
 #[cfg(test)]
@@ -147,17 +151,16 @@ mod tests {
     use super::*;
 
     fn codes(totals: &Totals, dirs: &[DataDirStatus], sources: &[SourceStatus]) -> Vec<Cow<'static, str>> {
-        troubles(totals, dirs, sources).into_iter().map(|trouble| trouble.code).collect()
+        troubles(totals, dirs, sources).into_iter().map(|condition| condition.code).collect()
     }
 
     fn dir(paused: Option<&str>, until_restart: bool) -> DataDirStatus {
         let paused = paused.map(str::to_owned);
-        let (ready_bytes, staged_bytes, free_bytes) = (0, 0, 0);
         DataDirStatus {
             path: "/srv".into(),
-            ready_bytes,
-            staged_bytes,
-            free_bytes,
+            ready_bytes: 0,
+            staged_bytes: 0,
+            free_bytes: 0,
             kept_free_bytes: 0,
             paused,
             until_restart,
@@ -167,8 +170,11 @@ mod tests {
     #[test]
     fn a_hold_that_only_works_has_no_troubles() {
         let mut totals = Totals::default();
-        (totals.ready, totals.queued, totals.staging, totals.retired) = (9, 1, 2, 3);
-        // It was healed.
+        totals.ready = 9;
+        totals.queued = 1;
+        totals.staging = 2;
+        totals.retired = 3;
+        // A damaged chunk that has been repaired is not a condition.
         totals.damaged = 1;
         assert_eq!(troubles(&totals, &[dir(None, false)], &[]), []);
     }
@@ -176,7 +182,9 @@ mod tests {
     #[test]
     fn each_trouble_has_a_word_of_its_own() {
         let mut totals = Totals::default();
-        (totals.failed, totals.away, totals.unhealed) = (1, 2, 3);
+        totals.failed = 1;
+        totals.away = 2;
+        totals.unhealed = 3;
         let source = SourceStatus {
             source: "https://data.example".to_owned(),
             successes: 0,
@@ -187,9 +195,9 @@ mod tests {
             answered_ago: None,
         };
         let dirs = [dir(Some("no room"), false), dir(Some("a sync failed"), true)];
-        let wanted =
+        let expected =
             ["disk_full", "disk_failed", "fetch_failed", "chunks_away", "chunks_damaged", "source_failing"];
-        assert_eq!(codes(&totals, &dirs, &[source]), wanted);
-        assert_eq!(CODES.map(|(code, _)| code)[..wanted.len()], wanted);
+        assert_eq!(codes(&totals, &dirs, &[source]), expected);
+        assert_eq!(CODES.map(|(code, _)| code)[..expected.len()], expected);
     }
 }

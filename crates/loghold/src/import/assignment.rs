@@ -1,7 +1,7 @@
-//! The assignment of the SQD network: a `FlatBuffer` (version 1) with datasets, their chunks, and the workers
+//! Parses an assignment of the SQD network: a `FlatBuffer` (version 1) with datasets, their chunks, and the workers
 //! that should hold them.
 //!
-//! Chunks that contradict themselves are refused, and so are files of this machine.
+//! Inconsistent chunks and URLs of local files are rejected.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::Read as _;
@@ -17,11 +17,10 @@ use super::sqd::parse_chunk_path;
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 
-/// The longest assignment, once it is unpacked. One with 500,000 chunks has 80 MB.
+/// The size limit of a decompressed assignment. An assignment of 500,000 chunks has 80 MB.
 pub(crate) const ASSIGNMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// The most worker numbers that are read in total. Chunks may share one list, so the length of the file does
-/// not limit them.
+/// Limits the total number of worker indexes read. Chunks may share one list, so the file size does not limit the work.
 const NUMBERS_MAX: usize = 1 << 29;
 
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -44,7 +43,7 @@ mod slot {
     pub(super) const WORKER_ID: usize = 0;
 }
 
-/// Unpacks a gzipped assignment. A plain one is returned as it is.
+/// Decompresses a gzipped assignment. Uncompressed input is returned unchanged.
 pub(crate) fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     if !bytes.starts_with(&[0x1f, 0x8b]) {
         return Ok(bytes);
@@ -60,34 +59,34 @@ pub(crate) fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     Ok(plain)
 }
 
-/// Checks the published bytes against the digest in their name: `<time>_<SHA-256 in hex>.fb.gz`. Returns
-/// `None` if the name has no digest.
+/// Checks a downloaded file against the digest in its name, `<time>_<SHA-256 in hex>.fb.gz`. Returns `None` if the name
+/// has no digest.
 pub(crate) fn check_name(name: &str, published: &[u8]) -> Option<Result<(), String>> {
     let stem = name.strip_suffix(".gz").unwrap_or(name);
     let stem = stem.strip_suffix(".fb").unwrap_or(stem);
     let (_, digest) = stem.rsplit_once('_')?;
     let expected = data_manager::data_chunk::parse_hex_id(digest)?;
-    let found: [u8; 32] = Sha256::digest(published).into();
-    Some(if found == expected {
+    let actual: [u8; 32] = Sha256::digest(published).into();
+    Some(if actual == expected {
         Ok(())
     } else {
         Err("its SHA-256 is not the one in its name: it is damaged or not whole".to_string())
     })
 }
 
-/// An assignment that is read in place.
+/// A zero-copy view of an assignment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Assignment<'a> {
     datasets: Vector<'a>,
     workers: Option<Vector<'a>>,
 }
 
-/// Which of an assignment's chunks are wanted.
+/// A filter on the chunks of an assignment.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Selection {
     /// Only chunks of this dataset.
     pub(crate) dataset: Option<Dataset>,
-    /// Only chunks of the worker with this number.
+    /// Only chunks of the worker with this index.
     pub(crate) worker: Option<u16>,
 }
 
@@ -98,15 +97,14 @@ impl<'a> Assignment<'a> {
         Ok(Assignment { datasets, workers: root.tables(slot::WORKERS)? })
     }
 
-    /// Returns how many workers the assignment has.
     pub(crate) fn workers_len(&self) -> usize {
         self.workers.map_or(0, |workers| workers.len())
     }
 
-    /// Returns the number of a worker, by which chunks refer to it.
+    /// Returns a worker's index in the list of workers. Chunks refer to their workers by this index.
     pub(crate) fn worker_number(&self, peer: &PeerId) -> Read<Option<u16>> {
-        let workers = self.workers.into_iter().flat_map(Vector::iter_tables);
-        for (worker, number) in workers.zip(0..=u16::MAX) {
+        let Some(workers) = self.workers else { return Ok(None) };
+        for (worker, number) in workers.iter_tables().zip(0..=u16::MAX) {
             if worker?.bytes(slot::WORKER_ID)? == Some(peer.0) {
                 return Ok(Some(number));
             }
@@ -120,54 +118,58 @@ impl<'a> Assignment<'a> {
         names.map(|dataset| text(dataset?, slot::DATASET_ID, "a dataset's id")).collect()
     }
 
-    /// Passes the chunks to `take`, in the order of the file, until `take` returns that it wants no more.
-    /// Returns how many chunks were left out because their id has an unknown form, and the first such id.
+    /// Calls `visit` with each selected chunk, in file order, until it returns `false`. Returns the number of chunks
+    /// skipped because their id has an unknown form, and the first such id.
     pub(crate) fn each_chunk(
         &self,
         selection: &Selection,
-        mut take: impl FnMut(Descriptor) -> bool,
+        mut visit: impl FnMut(Descriptor) -> bool,
     ) -> Read<Option<(usize, String)>> {
-        let (mut numbers_left, mut passed_over) = (NUMBERS_MAX, None);
+        let mut indexes_left = NUMBERS_MAX;
+        let mut skipped = None;
         for table in self.datasets.iter_tables() {
             let table = table?;
             let dataset = Dataset::parse(text(table, slot::DATASET_ID, "a dataset's id")?)?;
             if selection.dataset.as_ref().is_some_and(|wanted| wanted.id != dataset.id) {
                 continue;
             }
-            // Several chunks may have the same blocks. But no chunk may be listed twice, or a small file could
-            // repeat one for ever.
-            let mut known = HashSet::new();
-            for chunk in table.tables(slot::DATASET_CHUNKS)?.into_iter().flat_map(Vector::iter_tables) {
+            // Chunks may cover the same blocks, but duplicates are rejected: otherwise a small file could repeat one
+            // chunk without limit.
+            let mut seen_paths = HashSet::new();
+            let Some(chunks) = table.tables(slot::DATASET_CHUNKS)? else { continue };
+            for chunk in chunks.iter_tables() {
                 let chunk = chunk?;
-                if !is_selected(chunk, selection.worker, &mut numbers_left)? {
+                if !is_selected(chunk, selection.worker, &mut indexes_left)? {
                     continue;
                 }
                 let path = text(chunk, slot::CHUNK_ID, "a chunk's id")?;
                 if let Some(range) = parse_chunk_path(path) {
-                    if !take(describe(chunk, (path, range), &dataset, &mut known)?) {
-                        return Ok(passed_over);
+                    if !visit(describe(chunk, path, range, &dataset, &mut seen_paths)?) {
+                        return Ok(skipped);
                     }
                 } else {
-                    passed_over.get_or_insert_with(|| (0, path.escape_debug().to_string())).0 += 1;
+                    let (count, _) = skipped.get_or_insert_with(|| (0, path.escape_debug().to_string()));
+                    *count += 1;
                 }
             }
         }
-        Ok(passed_over)
+        Ok(skipped)
     }
 }
 
-fn is_selected(chunk: Table<'_>, worker: Option<u16>, numbers_left: &mut usize) -> Read<bool> {
+fn is_selected(chunk: Table<'_>, worker: Option<u16>, indexes_left: &mut usize) -> Read<bool> {
     let Some(worker) = worker else { return Ok(true) };
-    let Some(numbers) = chunk.numbers(slot::CHUNK_WORKERS)? else { return Ok(false) };
-    *numbers_left = numbers_left.checked_sub(numbers.len()).ok_or("its lists of workers are too long")?;
-    Ok(numbers.iter_numbers().any(|number| number == worker))
+    let Some(indexes) = chunk.numbers(slot::CHUNK_WORKERS)? else { return Ok(false) };
+    *indexes_left = indexes_left.checked_sub(indexes.len()).ok_or("its lists of workers are too long")?;
+    Ok(indexes.iter_numbers().any(|index| index == worker))
 }
 
 fn describe<'a>(
     chunk: Table<'_>,
-    (path, range): (&'a str, Range<u64>),
+    path: &'a str,
+    range: Range<u64>,
     dataset: &Dataset,
-    known: &mut HashSet<&'a str>,
+    seen_paths: &mut HashSet<&'a str>,
 ) -> Read<Descriptor> {
     let shown = path.escape_debug();
     if chunk.u64(slot::CHUNK_FIRST_BLOCK)?.unwrap_or(0) != range.start {
@@ -176,7 +178,7 @@ fn describe<'a>(
     if text(chunk, slot::CHUNK_DATASET_ID, "a chunk's dataset")? != dataset.text() {
         return Err(format!("chunk {shown}: it names another dataset than the one it is listed in"));
     }
-    if !known.insert(path) {
+    if !seen_paths.insert(path) {
         return Err(format!("chunk {shown}: it is listed twice"));
     }
     let files = files(chunk).map_err(|problem| format!("chunk {shown}: {problem}"))?;
@@ -196,7 +198,7 @@ fn files(chunk: Table<'_>) -> Read<BTreeMap<String, String>> {
         let name = text(file, slot::FILE_NAME, "a file's name")?;
         check_file_name(name)?;
         let url = joined(base.as_str(), text(file, slot::FILE_URL, "a file's URL")?)?;
-        // An assignment comes from elsewhere, so it must not make this machine read its own files.
+        // An assignment is untrusted input, so it must not make this machine read local files.
         if !matches!(url.scheme(), "http" | "https" | "s3" | "gs" | "az") {
             return Err(format!(
                 "{name}: addresses of the kind {}: are not taken from an assignment",
@@ -220,8 +222,8 @@ fn joined(base: &str, relative: &str) -> Read<Url> {
         .map_err(|problem| format!("its base URL and file URLs do not make a URL ({problem})"))
 }
 
-fn text<'a>(table: Table<'a>, slot: usize, what: &str) -> Read<&'a str> {
-    table.text(slot, TEXT_BYTES_MAX)?.ok_or_else(|| format!("{what} is missing"))
+fn text<'a>(table: Table<'a>, slot: usize, field: &str) -> Read<&'a str> {
+    table.text(slot, TEXT_BYTES_MAX)?.ok_or_else(|| format!("{field} is missing"))
 }
 
 #[cfg(test)]

@@ -13,10 +13,10 @@ pub(crate) enum ImportFormat {
     Manifest,
 }
 
-/// An assignment has a zero among these first bytes, because they are offsets, or it is gzipped.
+/// An uncompressed assignment begins with offsets, so it has a zero among this many first bytes.
 const OFFSETS_BYTES: usize = 16;
 
-/// Returns the format of a file. Any text is a manifest, even a faulty one, and everything else is an
+/// Returns the format of a file: any text counts as a manifest, even an invalid one, and anything binary as an
 /// assignment.
 pub(crate) fn detect(bytes: &[u8]) -> ImportFormat {
     let is_binary = bytes.is_empty()

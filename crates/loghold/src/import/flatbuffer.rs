@@ -1,19 +1,18 @@
-//! A reader of `FlatBuffers` that checks every offset before it follows it.
-//! A field outside the buffer is an error, never a panic.
+//! A minimal `FlatBuffers` reader that bounds-checks every offset. Malformed input yields an error, never a panic.
 
-/// The error says what is wrong with the bytes, and where.
+/// The result of a read. The error describes what is malformed, and at which byte.
 pub(crate) type Read<T> = Result<T, String>;
 
-/// A table: the place of its fields in the buffer.
+/// A view of a `FlatBuffers` table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Table<'a> {
     buffer: &'a [u8],
     at: usize,
-    /// The list of its fields.
+    /// The vtable, which holds the offset of each field.
     vtable: &'a [u8],
 }
 
-/// A vector. Its reader knows how wide the elements are.
+/// A view of a `FlatBuffers` vector. The element type is not stored, so the caller must use the matching iterator.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Vector<'a> {
     buffer: &'a [u8],
@@ -52,12 +51,13 @@ impl<'a> Table<'a> {
         Ok(self.bytes(slot)?.map(u64::from_le_bytes))
     }
 
-    /// Returns a struct of `N` bytes that lies in the table itself.
+    /// Returns an inline struct of `N` bytes.
     pub(crate) fn bytes<const N: usize>(&self, slot: usize) -> Read<Option<[u8; N]>> {
-        self.field(slot).map(|at| fixed(self.buffer, at)).transpose()
+        let Some(at) = self.field(slot) else { return Ok(None) };
+        fixed(self.buffer, at).map(Some)
     }
 
-    /// Returns a text of at most `len_max` bytes.
+    /// Returns a string of at most `len_max` bytes.
     pub(crate) fn text(&self, slot: usize, len_max: usize) -> Read<Option<&'a str>> {
         let Some(vector) = self.vector(slot, 1)? else { return Ok(None) };
         if vector.len > len_max {
@@ -74,7 +74,7 @@ impl<'a> Table<'a> {
         self.vector(slot, 4)
     }
 
-    /// Returns a vector of 16-bit numbers.
+    /// Returns a vector of `u16`.
     pub(crate) fn numbers(&self, slot: usize) -> Read<Option<Vector<'a>>> {
         self.vector(slot, 2)
     }
@@ -84,8 +84,8 @@ impl<'a> Table<'a> {
         let len_at = follow(self.buffer, field_at)?;
         let len = offset_of(self.buffer, len_at)?;
         let at = len_at + 4;
-        let whole = len.checked_mul(stride).and_then(|bytes| at.checked_add(bytes));
-        if whole.is_none_or(|end| end > self.buffer.len()) {
+        let end = len.checked_mul(stride).and_then(|bytes| at.checked_add(bytes));
+        if end.is_none_or(|end| end > self.buffer.len()) {
             return Err(format!(
                 "the vector at byte {len_at} says {len} elements, more than the file has room for"
             ));
@@ -104,14 +104,15 @@ impl<'a> Vector<'a> {
         (0..self.len).map(move |index| Table::at(self.buffer, follow(self.buffer, self.at + 4 * index)?))
     }
 
-    /// Returns the elements of a vector of 16-bit numbers.
+    /// Returns the elements of a vector of `u16`.
     pub(crate) fn iter_numbers(&self) -> impl Iterator<Item = u16> + 'a {
         let bytes = self.buffer.get(self.at..self.at + 2 * self.len).unwrap_or_default();
         bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok()).map(u16::from_le_bytes)
     }
 }
 
-/// Returns the position that the unsigned offset at `at` points to. It is always later in the buffer.
+/// Returns the position that the unsigned offset at `at` points to. The target is always after `at`, so references
+/// cannot form a cycle.
 fn follow(buffer: &[u8], at: usize) -> Read<usize> {
     let target = at.checked_add(offset_of(buffer, at)?);
     target

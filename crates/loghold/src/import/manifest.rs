@@ -1,7 +1,6 @@
-//! The manifests of data portals: JSON that lists the files of one dataset, each with a block range in its
-//! name.
+//! Parses the manifest of a data portal: JSON that lists the files of one dataset, each with a block range in its name.
 //!
-//! Manifests of manifests are refused, and so are files that are not divided by block ranges.
+//! Manifests that list other manifests are rejected, and so are files that are not partitioned by block range.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,13 +15,13 @@ use super::sqd::with_size;
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::{CHUNKS_MAX, Descriptor, check_file_name, parse_descriptors};
 
-/// The longest manifest.
+/// The size limit of a manifest.
 pub(crate) const MANIFEST_BYTES_MAX: usize = 64 << 20;
 
 /// The contents of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// In order of their first blocks.
+    /// Sorted by first block.
     pub(crate) chunks: Vec<Descriptor>,
     /// How many files have a digest that cannot be checked, because it is MD5.
     pub(crate) unchecked_digests: usize,
@@ -32,7 +31,7 @@ pub(crate) struct Manifest {
 struct Document {
     name: Option<String>,
     files: Option<Vec<Entry>>,
-    /// Only a manifest of manifests has this.
+    /// Present only in a global manifest, which lists other manifests.
     datasets: Option<BTreeMap<String, Box<RawValue>>>,
 }
 
@@ -44,17 +43,17 @@ struct Entry {
     hash: Option<String>,
 }
 
-/// Parses a number of bytes. Spreadsheets and scripts also write it as text, or as `1024.0`.
+/// Deserializes a byte count. Also accepts a string or `1024.0`, which spreadsheets and scripts write.
 fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    let written = Option::<serde_json::Value>::deserialize(deserializer)?;
-    let Some(written) = written.filter(|written| !written.is_null()) else { return Ok(None) };
-    let text = written.as_str().map_or_else(|| written.to_string(), str::to_owned);
-    let whole = text.trim().trim_end_matches('0').strip_suffix('.').unwrap_or(text.trim());
-    whole.parse().map(Some).map_err(|_| D::Error::custom(format!("{text} is no number of bytes")))
+    let value = Option::<serde_json::Value>::deserialize(deserializer)?;
+    let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let integer = text.trim().trim_end_matches('0').strip_suffix('.').unwrap_or(text.trim());
+    integer.parse().map(Some).map_err(|_| D::Error::custom(format!("{text} is no number of bytes")))
 }
 
-/// Makes a chunk of each file. The dataset is named by the manifest, unless one is given. `base` is the URL
-/// of the files' directory, and ends in `/`.
+/// Creates one chunk descriptor for each file of a manifest. `dataset` overrides the manifest's dataset name. `base` is
+/// the URL of the files' directory, and ends in `/`.
 pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) -> Result<Manifest, String> {
     if text.len() > MANIFEST_BYTES_MAX {
         return Err(format!("it is longer than {} MiB", MANIFEST_BYTES_MAX >> 20));
@@ -80,19 +79,17 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
         (None, None) => return Err("it has no name: give one with --dataset".to_string()),
     };
     let mut unchecked_digests = 0;
-    let mut chunks = entries
-        .into_iter()
-        .map(|entry| {
-            unchecked_digests += usize::from(entry.hash.is_some());
-            describe(&dataset, &entry, base)
-        })
-        .collect::<Result<Vec<_>, String>>()?;
+    let mut chunks = Vec::with_capacity(entries.len());
+    for entry in entries {
+        unchecked_digests += usize::from(entry.hash.is_some());
+        chunks.push(describe(&dataset, &entry, base)?);
+    }
     chunks.sort_by_key(|chunk| chunk.block_range.start);
-    let repeated = chunks.windows(2).find_map(|pair| match pair {
-        [one, other] if one.block_range.end > other.block_range.start => other.files.keys().next(),
+    let overlapping = chunks.windows(2).find_map(|pair| match pair {
+        [previous, next] if previous.block_range.end > next.block_range.start => next.files.keys().next(),
         _ => None,
     });
-    match repeated {
+    match overlapping {
         Some(name) => Err(format!("{name} is listed twice or overlaps the file before it")),
         None => Ok(Manifest { chunks, unchecked_digests }),
     }
@@ -122,21 +119,20 @@ fn describe(dataset: &Dataset, entry: &Entry, base: &Url) -> Result<Descriptor, 
     Ok(descriptor(dataset, name, block_range, files))
 }
 
-/// Returns the range in `<dataset>__v<version>__<first>_to_<last>.parquet`. There, both ends are included.
+/// Parses the inclusive range in `<dataset>__v<version>__<first>_to_<last>.parquet`, and returns it half-open.
 fn range_of(name: &str) -> Result<Range<u64>, String> {
-    let bounds = name
+    let (first, last) = name
         .strip_suffix(".parquet")
         .and_then(|stem| stem.rsplit_once("__"))
         .and_then(|(_, bounds)| bounds.split_once("_to_"))
         .ok_or_else(|| format!("{name}: its name does not end in __<first>_to_<last>.parquet"))?;
-    let (first, last) = bounds;
     if first.starts_with("0x") || last.starts_with("0x") {
         return Err(format!(
             "{name}: it is cut by key ({first} to {last}) and not by block range: it is in no block's chunk"
         ));
     }
     let number = |text: &str| {
-        text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse::<u64>().ok()).flatten()
+        if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse::<u64>().ok() } else { None }
     };
     match (number(first), number(last).and_then(|last| last.checked_add(1))) {
         (Some(start), Some(end)) if start < end => Ok(start..end),

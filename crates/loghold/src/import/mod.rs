@@ -1,4 +1,5 @@
-//! Makes descriptors from what others publish. Each format has its own file, with pure functions only.
+//! Converts third-party chunk lists into chunk descriptors, for `loghold chunk import`. Each format has its own module.
+//! No I/O.
 
 pub(crate) mod assignment;
 pub(crate) mod detect;
@@ -15,7 +16,7 @@ use data_manager::dataset::Dataset;
 use data_manager::descriptor::Descriptor;
 use sha2::{Digest, Sha256};
 
-/// Returns the descriptor of a chunk with this path in its dataset.
+/// Builds a chunk descriptor whose id is derived from the dataset and `path`.
 fn descriptor(
     dataset: &Dataset,
     path: &str,
@@ -26,8 +27,8 @@ fn descriptor(
     Descriptor { id, dataset: dataset.clone(), block_range, files, priority: 0 }
 }
 
-/// Returns the id of a chunk that has none of its own: the SHA-256 of its dataset's name, a zero byte, and
-/// its path in the dataset. So a chunk gets the same id from a listing and from an assignment.
+/// Derives the id of an imported chunk: the SHA-256 of its dataset's name, a zero byte, and its path in the dataset. A
+/// chunk therefore gets the same id from a listing and from an assignment.
 pub(crate) fn chunk_id(dataset: &str, path: &str) -> ChunkId {
     Sha256::new()
         .chain_update(dataset.as_bytes())

@@ -2,8 +2,7 @@
 //!
 //! Only ed25519 keys are accepted, because the network uses no others.
 
-/// The bytes before the 32 bytes of the key. They begin an identity multihash of 36 bytes, which holds an
-/// ed25519 public key.
+/// The bytes before the 32-byte key: the header of a 36-byte identity multihash that holds an ed25519 public key.
 const PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 
 /// The id of a worker in an assignment.
@@ -15,11 +14,15 @@ impl PeerId {
     pub(crate) fn parse(text: &str) -> Result<PeerId, String> {
         let mut bytes = [0; 38];
         let is_id = bs58::decode(text).onto(&mut bytes[..]) == Ok(bytes.len()) && bytes.starts_with(&PREFIX);
-        let wanted = "a worker's id is a peer id in base58, such as 12D3KooW... (52 characters)";
-        is_id.then_some(PeerId(bytes)).ok_or_else(|| wanted.to_owned())
+        if !is_id {
+            return Err(
+                "a worker's id is a peer id in base58, such as 12D3KooW... (52 characters)".to_owned()
+            );
+        }
+        Ok(PeerId(bytes))
     }
 
-    /// Returns the text that [`PeerId::parse`] reads.
+    /// Returns the base58 form, which [`PeerId::parse`] accepts.
     pub(crate) fn text(&self) -> String {
         bs58::encode(self.0).into_string()
     }

@@ -1,7 +1,7 @@
-//! The layout of SQD's buckets: `<top>/<first>-<last>-<hash>/<table>.parquet`. Numbers have at least ten
-//! digits, and the last block is included.
+//! Parses listings of SQD's buckets, whose layout is `<top>/<first>-<last>-<hash>/<table>.parquet`. Numbers have at
+//! least ten digits, and the last block is inclusive.
 //!
-//! Chunks without `blocks.parquet` are left out. The writer puts this file last, so they are not complete.
+//! Chunks without `blocks.parquet` are skipped as incomplete, because SQD's writer uploads that file last.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,11 +19,11 @@ const LAST_FILE: &str = "blocks.parquet";
 /// The contents of a listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listing {
-    /// In order of their first blocks.
+    /// Sorted by first block.
     pub(crate) chunks: Vec<Descriptor>,
     /// Paths of chunks without `blocks.parquet`.
     pub(crate) incomplete: Vec<String>,
-    /// How many objects are not files of a chunk, and the first of them.
+    /// The number of objects that belong to no chunk, and the path of the first such object.
     pub(crate) foreign: usize,
     pub(crate) foreign_example: Option<String>,
     /// Blocks between the first and the last chunk that no chunk holds.
@@ -32,7 +32,7 @@ pub(crate) struct Listing {
     pub(crate) overlaps: usize,
 }
 
-/// Makes descriptors from the objects of one dataset.
+/// Groups the listed objects of one dataset into chunk descriptors.
 pub(crate) fn read_listing(
     dataset: &Dataset,
     objects: impl IntoIterator<Item = Listed>,
@@ -77,7 +77,9 @@ pub(crate) fn parse_chunk_path(path: &str) -> Option<Range<u64>> {
     let (top, name) = path.split_once('/')?;
     padded_number(top)?;
     let mut parts = name.split('-');
-    let (first, last, hash) = (padded_number(parts.next()?)?, padded_number(parts.next()?)?, parts.next()?);
+    let first = padded_number(parts.next()?)?;
+    let last = padded_number(parts.next()?)?;
+    let hash = parts.next()?;
     let hash_is_short =
         (5..=8).contains(&hash.len()) && hash.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let is_word = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -87,6 +89,7 @@ pub(crate) fn parse_chunk_path(path: &str) -> Option<Range<u64>> {
     Some(first..last.checked_add(1)?)
 }
 
+/// Splits the path of a chunk's file into the chunk's path, its block range, and the file name.
 fn split_path(path: &str) -> Option<(String, Range<u64>, String)> {
     let (chunk_path, name) = path.rsplit_once('/')?;
     let range = parse_chunk_path(chunk_path)?;
@@ -94,14 +97,14 @@ fn split_path(path: &str) -> Option<(String, Range<u64>, String)> {
     (is_table && check_file_name(name).is_ok()).then(|| (chunk_path.to_string(), range, name.to_string()))
 }
 
-/// Parses a number of at least ten digits. It is padded with zeros to ten digits, and not further.
+/// Parses a number that is zero-padded to ten digits. A longer number must have no leading zero.
 fn padded_number(text: &str) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());
     let padded_too_far = text.len() > 10 && text.starts_with('0');
     if !plain || text.len() < 10 || padded_too_far { None } else { text.parse().ok() }
 }
 
-/// Adds the size to the URL. So the hold notices a short body early, and progress has a total.
+/// Adds `#size=` to the URL, so that the download detects a truncated body early and can show its total size.
 pub(super) fn with_size(mut url: Url, size: Option<u64>) -> String {
     if let Some(size) = size {
         url.set_fragment(Some(&format!("size={size}")));

@@ -1,4 +1,4 @@
-//! Makes the sealed chunks of a store the wanted set, and fetches them.
+//! `loghold apply`: mirrors the sealed chunks of a store into the hold (chunk cache).
 
 use crate::args::apply::ApplyArguments;
 use crate::args::settings::Settings;
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 const GO_ON: &str = "run the same command again to continue";
 
-/// A chunk that has arrived. Its fields are an interface.
+/// A downloaded chunk. The JSON field names are a stable interface.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Arrived {
     id: String,
@@ -34,7 +34,7 @@ pub(crate) struct Arrived {
     path: PathReport,
 }
 
-/// Runs it as a job inside `serve`.
+/// Runs `apply` as a background job inside `serve`.
 pub(crate) fn apply(arguments: &ApplyArguments, work: &Work, out: &mut Stream) -> Outcome<Exit> {
     arguments.run(work, &mut |row| print(&row, out))
 }
@@ -53,10 +53,14 @@ impl Operation for ApplyArguments {
         is_in_bucket(self.from.as_str())
     }
 
-    fn run(&self, work: &Work, row: &mut Rows<'_, Arrived>) -> Outcome<Exit> {
+    fn run(&self, work: &Work, emit: &mut Rows<'_, Arrived>) -> Outcome<Exit> {
         let chain = open(self, &work.settings)?;
-        let hot_copy = self.log.as_ref().map(|log| HotCopy::open(log, &self.consumer)).transpose();
-        let hot_copy = hot_copy.map_err(|error| of_consumer(&self.consumer, error))?;
+        let hot_copy = match &self.log {
+            Some(log) => {
+                Some(HotCopy::open(log, &self.consumer).map_err(|error| of_consumer(&self.consumer, error))?)
+            }
+            None => None,
+        };
         let following = Following {
             store: self.from.to_string(),
             blocks: self.blocks.clone(),
@@ -65,12 +69,12 @@ impl Operation for ApplyArguments {
         };
         let mut follower = Follower::new(&work.hold, following, chain, hot_copy);
         let progress = Progress::new(&work.notes);
-        let mut printer = Printer { row, progress, lag: &work.lag, failure: None };
-        let ended = run_until_stopped(runtime()?, work.until.clone(), async {
+        let mut printer = Printer { row: emit, progress, lag: &work.lag, failure: None };
+        let result = run_until_stopped(runtime()?, work.until.clone(), async {
             match follower.run(&mut printer).await {
                 Ok(0) => Ok(Exit::Done),
-                Ok(lost) => {
-                    let message = format!("{} could not be had", counted(lost, "chunk"));
+                Ok(failed) => {
+                    let message = format!("{} could not be had", counted(failed, "chunk"));
                     Err(Failure::new(Exit::Incomplete, message).hint(GO_ON))
                 }
                 Err(error) => Err(failure(error)),
@@ -78,12 +82,15 @@ impl Operation for ApplyArguments {
         });
         printer.progress.finish();
         work.close();
-        printer.failure.map_or(ended, Err)
+        match printer.failure {
+            Some(error) => Err(error),
+            None => result,
+        }
     }
 }
 
-/// Opens the store, or returns `None` if it is followed and does not exist yet. A store that is applied only
-/// once has to exist, or its name is misspelt.
+/// Opens the store's manifest chain. With `--follow`, returns `None` if the store's directory does not exist yet.
+/// Without it, a missing directory is an error, because it is probably a typo.
 pub(crate) fn open(arguments: &ApplyArguments, settings: &Settings) -> Outcome<Option<ManifestChain>> {
     let store = arguments.from.as_str();
     if arguments.follow && missing_dir(store).is_some() {
@@ -93,12 +100,12 @@ pub(crate) fn open(arguments: &ApplyArguments, settings: &Settings) -> Outcome<O
     Ok(Some(ManifestChain::of(&settings.store(store)?)))
 }
 
-/// Reports each chunk that has arrived, and shows everything else as notes and progress.
+/// Emits a row for each downloaded chunk, and shows all other events as messages and progress.
 struct Printer<'a, 'b> {
     row: &'a mut Rows<'b, Arrived>,
     lag: &'a watch::Sender<Option<Lag>>,
     progress: Progress,
-    /// Why nothing can be printed any more.
+    /// The error that occurred when a row was emitted. It ends the operation.
     failure: Option<Failure>,
 }
 
@@ -123,10 +130,10 @@ impl Listener for Printer<'_, '_> {
             sequence: chunk.sequence,
             path: PathReport::new(pin.path()),
         };
-        let row = &mut self.row;
-        let reported = self.progress.aside(|| row(arrived));
-        reported.map_err(|failure| {
-            self.failure = Some(failure);
+        let emit = &mut self.row;
+        let emitted = self.progress.aside(|| emit(arrived));
+        emitted.map_err(|error| {
+            self.failure = Some(error);
             Error::Unheard
         })
     }
@@ -149,12 +156,12 @@ fn failure(error: Error) -> Failure {
     }
 }
 
-/// Returns why a consumer could not be used, or its position could not be saved.
+/// Converts an error from opening a log consumer, or from committing its position, and adds a hint.
 pub(crate) fn of_consumer(name: &str, error: rtrans::Error) -> Failure {
     match error {
         rtrans::Error::Locked { pid, .. } => {
-            let who = pid.map_or_else(|| "another process".to_string(), |pid| format!("process {pid}"));
-            Failure::new(Exit::Locked, format!("{who} uses the consumer {name}, and only one process can"))
+            let holder = pid.map_or_else(|| "another process".to_string(), |pid| format!("process {pid}"));
+            Failure::new(Exit::Locked, format!("{holder} uses the consumer {name}, and only one process can"))
                 .hint("end the other process, or be a consumer of another name")
         }
         rtrans::Error::Poisoned(_) => Failure::new(Exit::Error, error.to_string())

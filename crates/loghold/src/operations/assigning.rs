@@ -1,4 +1,4 @@
-//! Makes a published list of chunks the wanted set.
+//! The operation of `loghold fleet follow`: sets the desired chunks of the hold (chunk cache) to a published list.
 
 use crate::operations::operation::{Operation, Rows, Work};
 use crate::process::exit::Outcome;
@@ -10,16 +10,16 @@ use std::time::Duration;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Assigning {
-    /// The hold keeps these chunks, and no others.
+    /// Keeps exactly these chunks. Other chunks are dropped `drain` after these have arrived.
     All { descriptors: Vec<Descriptor>, drain: Duration },
-    /// Nothing changes. Only the missing chunks are counted.
+    /// Changes nothing, and only counts the missing chunks.
     Missing,
 }
 
 impl Operation for Assigning {
     const NAME: &'static str = "assign";
     type Row = ();
-    /// How many chunks are wanted and not here.
+    /// The number of desired chunks that are not ready yet.
     type Report = usize;
 
     fn removal(&self) -> Option<String> {

@@ -1,5 +1,5 @@
-//! Gathers one document for a bug report. It contains no secrets: only the names of variables, and URLs without
-//! credentials.
+//! `loghold debug bundle`: collects diagnostics for a bug report. The bundle contains no secrets: environment variables
+//! appear by name only, and URLs without credentials.
 
 use crate::health::Health;
 use crate::operations::lease::LeaseReport;
@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::thread::available_parallelism;
 
-/// The variables that the program or its clients use begin with these.
+/// The prefixes of the environment variables that Loghold and its storage clients read.
 const PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -35,7 +35,7 @@ pub(crate) struct Bundle {
     streams: Option<StreamsReport>,
 }
 
-/// Makes the bundle in the process that has the hold open.
+/// The operation that builds a [`Bundle`] in the process that has the hold (chunk cache) open.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Gathering;
 
@@ -66,7 +66,7 @@ impl Bundle {
             variables,
             status: StatusReport::of(hold, health),
             leases: hold.leases().iter().map(LeaseReport::new).collect(),
-            streams: health.parts().and_then(|parts| parts.streams()),
+            streams: health.parts().and_then(|components| components.streams()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Fetches chunks, and waits until they are ready or given up, a signal arrives, or the time is over.
+//! Waits for chunk downloads until they finish or are given up, a signal arrives, or a timeout expires.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
 use crate::terminal::progress::Progress;
 
-/// Why the waiting ended.
+/// Why the wait for downloads ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum End {
     /// All chunks are ready or given up, or no download can continue.
     Over(service::End),
-    /// A signal arrived, which has this exit code.
+    /// A signal arrived. Holds the matching exit code.
     Stopped(Exit),
     TimedOut,
 }
 
-/// Calls `start`, which asks the hold for the chunks, and waits for them.
+/// Calls `start` to request the downloads, and waits for the `wanted` chunks while showing progress.
 pub(crate) fn fetch(
     work: &Work,
     wanted: Wanted,
@@ -27,9 +27,9 @@ pub(crate) fn fetch(
     start: impl FnOnce() -> Outcome<()>,
 ) -> Outcome<(Settling, End)> {
     let runtime = runtime()?;
-    let within = runtime.enter();
+    let runtime_guard = runtime.enter();
     let mut stop = work.stop_signal()?;
-    drop(within);
+    drop(runtime_guard);
     let mut waiting = Waiting::new(&work.hold, wanted);
     start()?;
     let mut progress = Progress::new(&work.notes);

@@ -1,7 +1,7 @@
-//! The list of files for a command: a JSON file in the data directory, and a variable if the list fits into
-//! one.
+//! Passes the leased files to the child process of `loghold with`: as a JSON file in the data directory, and as an
+//! environment variable if the list fits.
 //!
-//! A list that is too long is left out of the variable as a whole.
+//! A list that is too long for the variable is omitted there, never truncated.
 
 use std::ffi::OsString;
 use std::io;
@@ -13,25 +13,26 @@ use host::Disk;
 use crate::operations::selection::FileReport;
 use crate::process::exit::{Exit, Failure, Outcome};
 
-/// Linux allows 128 KiB for one variable with its name. All variables share their room with the arguments.
+/// Linux limits one environment variable, including its name, to 128 KiB. All variables and arguments also share a
+/// total limit.
 const VARIABLE_BYTES_MAX: usize = 96 << 10;
 
-/// The directory of the lists in a data directory. Each file has the name of its lease.
+/// The subdirectory of a data directory that holds the file lists, each named after its lease.
 const LISTS: &str = ".lists";
 
-/// A list. Its file is removed when this is dropped. If the process is killed, the next command removes the
-/// file once the lease is over.
+/// A file list on disk, which is deleted on drop. If the process is killed, the next command deletes the file once the
+/// lease has ended.
 #[derive(Debug)]
 pub(crate) struct FileList {
     disk: Disk,
     /// Relative to the data directory.
     path: PathBuf,
-    /// One path on each line. `None` if this is too long, or if a path contains a line feed.
+    /// The value of `LOGHOLD_FILES`: one path per line. `None` if that is too long, or if a path contains a line feed.
     pub(crate) lines: Option<OsString>,
 }
 
 impl FileList {
-    /// Writes the list of files of an existing lease into a data directory.
+    /// Writes the file list of an existing lease into a data directory.
     pub(crate) fn write(data_dir: &Path, lease: &str, files: &[FileReport]) -> Outcome<FileList> {
         let path = Path::new(LISTS).join(format!("{lease}.json"));
         let write = || {
@@ -47,7 +48,7 @@ impl FileList {
         write().map_err(|error: io::Error| {
             let shown = data_dir.join(&path);
             let failure = Failure::io(format_args!("writing the list of files, {}", shown.display()), &error);
-            // The exit code for "not found" would stand for a missing chunk.
+            // Scripts would mistake the exit code "not found" for a missing chunk.
             let exit = if failure.exit == Exit::NotFound { Exit::Error } else { failure.exit };
             Failure { exit, ..failure }
         })
@@ -61,15 +62,15 @@ impl FileList {
 
 impl Drop for FileList {
     fn drop(&mut self) {
-        // If somebody else has removed the file, that is fine too.
+        // Errors are ignored: another process may already have deleted the file.
         drop(self.disk.remove_file(&self.path));
     }
 }
 
-/// Removes the lists of leases that are over, which killed runs have left. The hold is open, so nobody can be
-/// writing a list for a lease that is not known here.
+/// Deletes the file lists of ended leases, which killed processes have left. This process has the hold open, so it
+/// knows every lease for which a list could be written.
 ///
-/// A list that cannot be removed does no harm. It stays for the next command.
+/// Errors are ignored: a leftover list is harmless, and the next command tries again.
 pub(crate) fn sweep(hold: &Hold, data_dirs: &[PathBuf]) {
     let lists = Path::new(LISTS);
     for disk in data_dirs.iter().filter_map(|dir| Disk::open(dir).ok()) {

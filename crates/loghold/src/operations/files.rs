@@ -1,4 +1,4 @@
-//! Finds the files that contain a range of blocks.
+//! `loghold files`: finds the files that contain a block range, and optionally leases them.
 
 use crate::args::FilesArguments;
 use crate::operations::operation::{Operation, Rows, Work};
@@ -11,7 +11,7 @@ use service::{chunks_of, look};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct FilesFound {
     pub(crate) files: Vec<FileReport>,
-    /// Which blocks are missing.
+    /// The error that names the missing blocks, if the range has gaps.
     pub(crate) incomplete: Option<Failure>,
 }
 
@@ -21,14 +21,15 @@ impl Operation for FilesArguments {
     type Report = FilesFound;
 
     fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<FilesFound> {
-        let question = Question { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
-        look(hold, chunks_of(hold, question.dataset.id, question.blocks))?;
-        let mut selection = Selection::find(hold, question)?;
+        let query = Question { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
+        look(hold, chunks_of(hold, query.dataset.id, query.blocks))?;
+        let mut selection = Selection::find(hold, query)?;
         if let Some(lifetime) = self.lease
             && !selection.chunks.is_empty()
         {
             let lease = selection.lease(hold, (&made_up_name("files"), "loghold files"), lifetime)?;
-            let (name, time) = (&lease.name, show_duration(lifetime));
+            let name = &lease.name;
+            let time = show_duration(lifetime);
             notes.say(&format!(
                 "lease {name} holds these files for {time}: `loghold lease renew {name}` prolongs it, `loghold lease break {name}` ends it"
             ));

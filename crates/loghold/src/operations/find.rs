@@ -1,4 +1,4 @@
-//! The work of `loghold chunk find`: the chunk that holds a block.
+//! `loghold chunk find`: finds the chunk that contains a block.
 
 use data_manager::data_chunk::hex_id;
 use data_manager::dataset::Dataset;
@@ -41,10 +41,12 @@ impl Operation for FindArguments {
     }
 }
 
-/// Finds the chunk in a hold that has already looked through its directories.
+/// Finds the chunk that contains a block, without waiting for the startup scan of the data directories.
 pub(crate) fn found(hold: &Hold, dataset: &Dataset, block: u64) -> Outcome<Found> {
-    let chunk = sound_chunk(hold, dataset.id, block)?;
-    chunk.map(|chunk| Found::new(&chunk)).ok_or_else(|| block_is_absent(hold, dataset, block))
+    match sound_chunk(hold, dataset.id, block)? {
+        Some(chunk) => Ok(Found::new(&chunk)),
+        None => Err(block_is_absent(hold, dataset, block)),
+    }
 }
 
 impl Found {

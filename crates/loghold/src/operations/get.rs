@@ -1,4 +1,4 @@
-//! Fetches the chunks that descriptors name, and waits until they are ready.
+//! `loghold chunk get`: downloads the chunks that descriptors name, and waits until they are ready.
 
 use crate::operations::fetched::{End, fetch};
 use crate::operations::operation::{Operation, Rows, Work};
@@ -28,7 +28,7 @@ pub(crate) struct Getting {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Got {
     pub(crate) chunks: Vec<ChunkReport>,
-    /// Why some of them are not here.
+    /// The reason why some chunks are missing, if any are.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -44,7 +44,8 @@ impl Operation for Getting {
     }
 
     fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Got> {
-        let (hold, descriptors) = (&work.hold, &self.descriptors);
+        let hold = &work.hold;
+        let descriptors = &self.descriptors;
         if work.wishes.is_some() && !self.allows_files {
             expect_no_files(descriptors)?;
         }
@@ -52,14 +53,14 @@ impl Operation for Getting {
             chunks: descriptors.iter().map(|descriptor| (descriptor.id, descriptor.bytes())).collect(),
             patience: self.give_up_after.map_or(Patience::Time(self.patience), Patience::Tries),
         };
-        // Chunks that are already here count only if their files are still sound.
+        // Chunks that are already cached count only if their files are still intact.
         look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
-        if let Some(wishes) = &work.wishes {
-            let noted = wishes.add(descriptors);
-            noted.map_err(|error| Failure::io("noting what is asked for", &error))?;
+        if let Some(pending) = &work.wishes {
+            pending.add(descriptors).map_err(|error| Failure::io("noting what is asked for", &error))?;
         }
         let (settling, end) = fetch(work, wanted, self.timeout, || ask(hold, descriptors))?;
-        // Downloads stop here, and keep their parts for the next run. Only then are the staged bytes counted.
+        // Closing stops the downloads and keeps their partial files for the next run. Only then are the staged byte
+        // counts final.
         work.close();
         let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
@@ -68,26 +69,30 @@ impl Operation for Getting {
     }
 }
 
-/// Returns whether credentials decide what a URL refers to.
+/// Returns whether a URL refers to an object store, so that its meaning depends on the endpoint and credentials in the
+/// environment.
 pub(crate) fn is_in_bucket(url: &str) -> bool {
     has_scheme(url, &["s3", "gs", "az", "abfs", "azure"])
 }
 
-/// Reads the scheme as the hold does, which takes blanks before a URL, and capital letters.
+/// Parses the scheme as the hold (chunk cache) does, which accepts leading whitespace and uppercase.
 fn has_scheme(url: &str, schemes: &[&str]) -> bool {
     Url::parse(url).is_ok_and(|url| schemes.contains(&url.scheme()))
 }
 
-/// Fails if a descriptor names a file of this machine. The hold of `serve` could read it, and a descriptor
-/// from elsewhere must not have it copied.
+/// Fails if a descriptor refers to a local file. The server's hold can read local files, and an untrusted descriptor
+/// must not make it copy one.
 pub(crate) fn expect_no_files(descriptors: &[Descriptor]) -> Outcome<()> {
     let is_file = |url: &str| url.starts_with('/') || has_scheme(url, &["file"]);
-    let named =
-        descriptors.iter().find(|descriptor| descriptor.chunk().files.values().any(|url| is_file(url)));
-    named.map_or(Ok(()), |descriptor| {
-        let id = hex_id(&descriptor.id);
-        Err(Failure::usage(format!("chunk {id}: files of this machine are not read without --allow-files")))
-    })
+    for descriptor in descriptors {
+        if descriptor.chunk().files.values().any(|url| is_file(url)) {
+            let id = hex_id(&descriptor.id);
+            return Err(Failure::usage(format!(
+                "chunk {id}: files of this machine are not read without --allow-files"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn ask(hold: &Hold, descriptors: &[Descriptor]) -> Outcome<()> {
@@ -116,15 +121,15 @@ fn refused(descriptor: &Descriptor, error: Error) -> Failure {
 fn conclude(settling: &Settling, end: End, reports: &[ChunkReport], is_quiet: bool) -> Outcome<()> {
     // Counted from the reports, because chunks may have arrived after the last event.
     let ready = reports.iter().filter(|report| report.state == "ready").count();
-    let all = settling.wanted_len();
+    let total = settling.wanted_len();
     let staged: u64 =
         reports.iter().filter(|report| report.state != "ready").map(|report| report.bytes).sum();
-    let is = if all == 1 { "is" } else { "are" };
-    let so_far = format!("{ready} of {} {is} ready", counted(all, "chunk"));
+    let is = if total == 1 { "is" } else { "are" };
+    let so_far = format!("{ready} of {} {is} ready", counted(total, "chunk"));
     let kept =
         format!("{} of the others are kept: run the same command again to continue", show_bytes(staged));
     let (exit, message, hint) = match end {
-        End::TimedOut if ready == all => return Ok(()),
+        End::TimedOut if ready == total => return Ok(()),
         End::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
         End::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
         End::Over(service::End::Settled) => {
@@ -132,7 +137,7 @@ fn conclude(settling: &Settling, end: End, reports: &[ChunkReport], is_quiet: bo
             if !reports.iter().any(|report| report.last_failure.as_deref() == Some(NO_ROOM)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
                 let message = format!("{so_far}; {} could not be had", settling.given_up().len());
-                // Each failure was reported when it happened, unless the command is quiet.
+                // Each failure was already printed when it happened, unless the command is quiet.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
                 return Err(Failure { exit, message, hint });
             }
@@ -158,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_file_of_this_machine_is_refused_however_its_url_is_written() {
-        let named = |url: &str| {
+        let check = |url: &str| {
             let id = "01".repeat(32);
             let text = serde_json::json!({
                 "id": format!("0x{id}"),
@@ -169,8 +174,8 @@ mod tests {
             expect_no_files(&parse_descriptors(text.to_string().as_bytes()).unwrap())
         };
         for url in ["/srv/a", "file:///srv/a", "FILE:///srv/a", " file:///srv/a", "\nfile:///srv/a#size=1"] {
-            assert!(named(url).is_err(), "{url:?}");
+            assert!(check(url).is_err(), "{url:?}");
         }
-        assert_eq!(named("https://data.example/file:/a"), Ok(()));
+        assert_eq!(check("https://data.example/file:/a"), Ok(()));
     }
 }

@@ -1,9 +1,9 @@
-//! Keeps the chunks that a fleet gives to this worker.
+//! `loghold fleet join`: runs a fleet worker, which caches the chunks that the planner assigns to it.
 
 use crate::args::fleet::{JoinArguments, Meeting};
 use crate::args::settings::Settings;
 use crate::health::Health;
-use crate::health::outlook::{CODES, Withdrawal};
+use crate::health::outlook::{CODES, FleetObservation, Withdrawal};
 use crate::operations::get::is_in_bucket;
 use crate::operations::operation::{Operation, Rows, Work};
 use crate::process::exit::{Exit, Outcome};
@@ -18,7 +18,7 @@ use quantity::counted;
 use service::{Error, FleetWorker, Membership, ShareProgress};
 use std::collections::BTreeSet;
 
-/// Runs it as a job inside `serve`.
+/// Runs the fleet worker as a background job inside `serve`.
 pub(crate) fn join(arguments: &JoinArguments, work: &Work, out: &mut Stream) -> Outcome<Exit> {
     arguments.run(work, &mut |row| print(row, out))
 }
@@ -38,47 +38,50 @@ impl Operation for JoinArguments {
         is_in_bucket(self.meeting.fleet.as_str())
     }
 
-    fn run(&self, work: &Work, row: &mut Rows<'_, ShareProgress>) -> Outcome<Exit> {
+    fn run(&self, work: &Work, emit: &mut Rows<'_, ShareProgress>) -> Outcome<Exit> {
         let Work { hold, settings, .. } = work;
         let store = store_of(&self.meeting, settings)?;
-        let stores = settings.clone();
+        let store_settings = settings.clone();
         let membership = membership(self, hold, settings);
-        let worker = FleetWorker::new(hold, Board::of(&store), membership, move |url| stores.store(url));
-        let ended = run_until_stopped(runtime()?, work.until.clone(), take_turns(worker, work, row));
+        let worker =
+            FleetWorker::new(hold, Board::of(&store), membership, move |url| store_settings.store(url));
+        let result = run_until_stopped(runtime()?, work.until.clone(), take_turns(worker, work, emit));
         work.close();
-        ended
+        result
     }
 }
 
 async fn take_turns(
     mut worker: FleetWorker,
     Work { hold, notes, health, .. }: &Work,
-    row: &mut Rows<'_, ShareProgress>,
+    emit: &mut Rows<'_, ShareProgress>,
 ) -> Outcome<Exit> {
-    let _ended = Withdrawal(health.fleet.clone());
-    let mut last = None;
+    let _clear_on_exit = Withdrawal(health.fleet.clone());
+    let mut last_progress = None;
     let mut last_problem = LastProblem::default();
     loop {
         let pause = worker.pause();
-        let (on, asked) = (hold.clone(), health.clone());
-        let turn;
-        (turn, worker) =
-            in_thread("the worker", move || (worker.turn(conditions(&on, &asked)), worker)).await?;
-        health.fleet.publish((
-            worker.outlook().cloned(),
-            worker.newest_plan().cloned(),
-            worker.lost_store().map(str::to_owned),
-        ));
-        match turn {
+        let step_hold = hold.clone();
+        let step_health = health.clone();
+        let step;
+        (step, worker) =
+            in_thread("the worker", move || (worker.turn(conditions(&step_hold, &step_health)), worker))
+                .await?;
+        health.fleet.publish(FleetObservation {
+            outlook: worker.outlook().cloned(),
+            newest_plan: worker.newest_plan().cloned(),
+            lost_store: worker.lost_store().map(str::to_owned),
+        });
+        match step {
             Ok(progress) => {
                 last_problem.say(notes, None);
-                if last != Some(progress) && progress.plan > 0 {
-                    row(progress)?;
+                if last_progress != Some(progress) && progress.plan > 0 {
+                    emit(progress)?;
                 }
-                last = Some(progress);
+                last_progress = Some(progress);
             }
             Err(error @ Error::NameTaken(_)) => return Err(error.into()),
-            // The worker keeps its chunks, and continues when the store is back.
+            // Other errors are retried: the worker keeps its chunks, and continues when the store is reachable again.
             Err(error) => {
                 let problem = format!("the fleet cannot be asked, and everything stays as it is: {error}");
                 last_problem.say(notes, Some(problem));
@@ -88,14 +91,14 @@ async fn take_turns(
     }
 }
 
-/// Returns the codes of what needs care at this worker. Problems of the whole fleet are left out, because
-/// every worker would report them.
+/// Returns the sorted codes of this worker's health conditions, for its heartbeat. Fleet-wide conditions are omitted,
+/// because every worker would report them.
 fn conditions(hold: &Hold, health: &Health) -> Vec<String> {
-    let own = health.troubles(hold).into_iter().map(|trouble| trouble.code.into_owned());
-    own.filter(|code| !CODES.contains(&code.as_str())).collect::<BTreeSet<_>>().into_iter().collect()
+    let codes = health.troubles(hold).into_iter().map(|condition| condition.code.into_owned());
+    codes.filter(|code| !CODES.contains(&code.as_str())).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Returns the name of a worker that was given none: that of its machine.
+/// Returns the host name, which is the default name of a worker.
 pub(crate) fn machine_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
@@ -103,30 +106,30 @@ pub(crate) fn machine_name() -> String {
 fn membership(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> Membership {
     let machine = machine_name();
     let dirs = hold.data_dirs();
-    let room = dirs.iter().map(|dir| {
+    let usable_bytes = dirs.iter().map(|dir| {
         dir.ready_bytes
             .saturating_add(dir.staged_bytes)
             .saturating_add(dir.free_bytes.saturating_sub(dir.kept_free_bytes))
     });
-    let places: Vec<String> = settings
+    let paths: Vec<String> = settings
         .data_dirs()
         .iter()
         .map(|dir| std::path::absolute(dir).unwrap_or_default().display().to_string())
         .collect();
-    let sign = Beat {
+    let heartbeat = Beat {
         version: 1,
-        home: format!("{machine}:{}", places.join(":")),
+        home: format!("{machine}:{}", paths.join(":")),
         name: arguments.name.clone().unwrap_or(machine),
         rack: arguments.rack.clone(),
         address: arguments.address.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned()),
-        capacity: arguments.capacity.unwrap_or_else(|| room.fold(0, u64::saturating_add)),
+        capacity: arguments.capacity.unwrap_or_else(|| usable_bytes.fold(0, u64::saturating_add)),
         ..Beat::default()
     };
-    Membership { sign, sign_every: arguments.every, drain: arguments.drain }
+    Membership { sign: heartbeat, sign_every: arguments.every, drain: arguments.drain }
 }
 
-/// Opens the store of a fleet, which has to exist.
-pub(crate) fn store_of(meeting: &Meeting, settings: &Settings) -> Outcome<Store> {
-    expect_store(meeting.fleet.as_str())?;
-    Ok(settings.store(meeting.fleet.as_str())?)
+/// Opens the fleet's store. Fails if the store is a missing directory.
+pub(crate) fn store_of(arguments: &Meeting, settings: &Settings) -> Outcome<Store> {
+    expect_store(arguments.fleet.as_str())?;
+    Ok(settings.store(arguments.fleet.as_str())?)
 }

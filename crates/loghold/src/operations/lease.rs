@@ -1,4 +1,4 @@
-//! Takes, lists, renews and breaks leases.
+//! `loghold lease`: acquires, lists, renews and breaks the leases that protect chunks from removal.
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
 use crate::operations::operation::{Operation, Rows, Work};
@@ -62,13 +62,14 @@ pub(crate) struct Taken {
     pub(crate) files: Vec<FileReport>,
 }
 
-/// Takes a lease on the chunks that have these tables, or on all chunks of the range if no table is named.
+/// Acquires a lease on the chunks of a block range. If `tables` is not empty, only on the chunks that have one of these
+/// tables.
 pub(crate) fn take(hold: &Hold, arguments: &LeaseNewArguments, tables: &[String]) -> Outcome<Taken> {
     let LeaseNewArguments { dataset, blocks, name, owner, lifetime, allow_gaps } = arguments;
-    let question = Question { dataset, blocks: Some(blocks), tables };
-    look(hold, chunks_to_lease(hold, question)?)?;
-    let mut selection = Selection::find(hold, question)?;
-    // If a range has no chunk at all, there is nothing to hold.
+    let query = Question { dataset, blocks: Some(blocks), tables };
+    look(hold, chunks_to_lease(hold, query)?)?;
+    let mut selection = Selection::find(hold, query)?;
+    // Even with `--allow-gaps`, a range without any chunk is an error, because there is nothing to lease.
     if !allow_gaps || selection.chunks.is_empty() {
         let hint = "--allow-gaps continues with the blocks that are here";
         let gaps = selection.expect_no_gaps(dataset);
@@ -81,11 +82,11 @@ pub(crate) fn take(hold: &Hold, arguments: &LeaseNewArguments, tables: &[String]
     Ok(Taken { lease: LeaseReport::new(&lease_named(hold, &lease.name)?), files })
 }
 
-/// Returns the chunks of a range. Fails if they are too many for one lease, before any of them is checked.
-fn chunks_to_lease(hold: &Hold, question: Question<'_>) -> Outcome<Vec<ChunkId>> {
-    let chunks = chunks_of(hold, question.dataset.id, question.blocks);
-    // If tables are named, chunks without them do not count. That is only known later.
-    if question.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
+/// Returns the chunks of a range. Fails early, before their files are checked, if they are too many for one lease.
+fn chunks_to_lease(hold: &Hold, query: Question<'_>) -> Outcome<Vec<ChunkId>> {
+    let chunks = chunks_of(hold, query.dataset.id, query.blocks);
+    // With a table filter, the limit applies to the filtered chunks, which are not known yet.
+    if query.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
         let count = chunks.len();
         return Err(Failure::usage(format!("a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {count}")));
     }
@@ -94,7 +95,7 @@ fn chunks_to_lease(hold: &Hold, question: Question<'_>) -> Outcome<Vec<ChunkId>>
 
 fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> Outcome<Vec<LeaseReport>> {
     let names: BTreeSet<&String> = arguments.names.iter().collect();
-    // All leases have to exist before the first one is broken.
+    // Resolves all names first, so that an unknown name breaks no lease.
     let statuses = names.iter().map(|name| lease_named(hold, name)).collect::<Outcome<Vec<LeaseStatus>>>()?;
     for status in &statuses {
         hold.break_lease(&status.lease.name)?;
@@ -111,7 +112,7 @@ pub(crate) fn cells(report: &LeaseReport) -> Vec<String> {
     let time = |ms| show_duration(Duration::from_millis(ms));
     let (age, ends_in, owner) = match &report.damage {
         None => (time(report.age_ms), time(report.ends_in_ms), report.owner.clone()),
-        Some(why) => ("-".to_owned(), "never".to_owned(), format!("cannot be read: {why}")),
+        Some(reason) => ("-".to_owned(), "never".to_owned(), format!("cannot be read: {reason}")),
     };
     let holds_back = match report.held_back_chunks {
         0 => "-".to_owned(),

@@ -1,4 +1,4 @@
-//! `Seen`: everything that `status` and `top` show.
+//! The operation behind `loghold status` and `loghold top`.
 
 use crate::operations::operation::{Operation, Rows, Work};
 use crate::operations::status::StatusReport;
@@ -8,11 +8,11 @@ use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long the command waits until the directories of many chunks are looked through. This is enough if the
-/// start has read them anyway, because there was no index.
+/// How long `status` waits for the startup scan of a large hold (chunk cache). This suffices if the start had no index,
+/// and so has just read the directories anyway.
 const LOOK_TIME_MANY_MAX: Duration = Duration::from_millis(100);
 
-/// `/v1/overview` has these fields too, except for the streams.
+/// Everything that `status` and `top` show. `/v1/overview` has the same fields, except for the streams.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Seen {
     pub(crate) status: StatusReport,
@@ -23,7 +23,7 @@ pub(crate) struct Seen {
     pub(crate) tables: Vec<PlannedTable>,
 }
 
-/// The status as JSON. Its fields are an interface.
+/// The output of `status -o json`. The field names are a stable interface.
 #[derive(Debug, Serialize)]
 pub(crate) struct Shown<'a> {
     #[serde(flatten)]
@@ -34,12 +34,12 @@ pub(crate) struct Shown<'a> {
     tables: &'a [PlannedTable],
 }
 
-/// How thoroughly the hold is examined.
+/// The status operation, and how thoroughly it examines the hold.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Looking {
-    /// Its directories are looked through first, unless there are many chunks.
+    /// First waits for the scan of the data directories, but only briefly if there are many chunks.
     Through,
-    /// Only what is already known is reported.
+    /// Reports only the state in memory.
     Quickly,
 }
 
@@ -47,7 +47,7 @@ impl Seen {
     pub(crate) fn shown(&self) -> Shown<'_> {
         Shown {
             status: &self.status,
-            streams: self.streams.as_ref().map(|all| &*all.streams),
+            streams: self.streams.as_ref().map(|report| &*report.streams),
             tables: &self.tables,
         }
     }
@@ -63,12 +63,12 @@ impl Operation for Looking {
             let has_many = work.hold.totals().ready > LOOKED_AT_MAX as u64;
             look_through_for(work, if has_many { LOOK_TIME_MANY_MAX } else { LOOK_TIME_MAX });
         }
-        let parts = work.health.parts();
+        let components = work.health.parts();
         Ok(Seen {
             status: StatusReport::of(&work.hold, &work.health),
             fetched_bytes: work.hold.totals().fetched_bytes,
-            streams: parts.as_ref().and_then(|parts| parts.streams()),
-            tables: parts.map(|parts| parts.tables()).unwrap_or_default(),
+            streams: components.as_ref().and_then(|components| components.streams()),
+            tables: components.map(|components| components.tables()).unwrap_or_default(),
         })
     }
 }

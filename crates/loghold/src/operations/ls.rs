@@ -1,4 +1,4 @@
-//! The work of `loghold chunk ls`: lists the chunks that are here, by dataset and block.
+//! `loghold chunk ls`: lists the local chunks, sorted by dataset and block.
 
 use data_manager::Hold;
 use data_manager::status::{ChunkState, ChunkStatus};
@@ -17,7 +17,7 @@ impl Operation for ListArguments {
     type Row = ChunkReport;
     type Report = ();
 
-    fn run(&self, work: &Work, row: &mut Rows<'_, ChunkReport>) -> Outcome<()> {
+    fn run(&self, work: &Work, emit: &mut Rows<'_, ChunkReport>) -> Outcome<()> {
         let Work { hold, notes, .. } = work;
         let mut statuses = asked(hold, self);
         if statuses.len() <= LOOKED_AT_MAX {
@@ -46,7 +46,7 @@ impl Operation for ListArguments {
                 "the command that began a partial chunk continues it, and `loghold chunk rm` removes it",
             );
         }
-        statuses.iter().try_for_each(|status| row(ChunkReport::new(status)))
+        statuses.iter().try_for_each(|status| emit(ChunkReport::new(status)))
     }
 }
 

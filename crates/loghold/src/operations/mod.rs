@@ -1,4 +1,5 @@
-//! What a hold can be asked to do. A command runs an operation itself, or has the daemon run it.
+//! Operations on the hold (chunk cache). A command runs an operation in its own process, or sends it to the server that
+//! has the hold open.
 
 pub(crate) mod apply;
 pub(crate) mod assigning;

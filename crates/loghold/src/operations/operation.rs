@@ -1,5 +1,5 @@
-//! `Operation`: something that a hold can be asked to do. It takes values and returns a report, so that it
-//! can run in the process that has the hold open: the command itself, or `loghold serve`.
+//! The [`Operation`] trait. An operation and its results are serializable, so that it can run in whichever process has
+//! the hold (chunk cache) open: the command itself, or `loghold serve`.
 
 use std::sync::Arc;
 
@@ -18,59 +18,60 @@ use crate::process::exit::Outcome;
 use crate::process::stop_signal::{StopSignal, Until};
 use crate::terminal::notes::Notes;
 
-/// Receives the rows of a report one by one.
+/// A callback that receives the rows that an operation streams.
 pub(crate) type Rows<'a, R> = dyn FnMut(R) -> Outcome<()> + 'a;
 
 pub(crate) trait Operation: Serialize + DeserializeOwned {
-    /// The name that processes use for it.
+    /// The name of the operation in requests to the server.
     const NAME: &'static str;
-    /// What is reported one by one.
+    /// An item that the operation streams while it runs.
     type Row: Serialize + DeserializeOwned;
-    /// What is reported at the end.
+    /// The final result of the operation.
     type Report: Serialize + DeserializeOwned;
 
-    /// Returns whether it reads a bucket. If so, both processes have to mean the same one.
+    /// Returns whether the operation reads an object store. If so, the command and the server must agree on the
+    /// endpoint and credentials in their environments.
     fn reads_bucket(&self) -> bool {
         false
     }
 
-    /// Returns its name for the output of `serve`, if it is asked to remove something.
+    /// If the operation removes something, returns a description for the server's log.
     fn removal(&self) -> Option<String> {
         None
     }
 
-    fn run(&self, work: &Work, row: &mut Rows<'_, Self::Row>) -> Outcome<Self::Report>;
+    fn run(&self, work: &Work, emit: &mut Rows<'_, Self::Row>) -> Outcome<Self::Report>;
 }
 
-/// What an operation needs.
+/// The open hold and everything else that a running operation needs.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) hold: Hold,
     pub(crate) settings: Settings,
     pub(crate) notes: Notes,
-    /// The chunks that commands have asked for. Set if `serve` has the hold open.
+    /// The persistent list of requested downloads. `Some` exactly if the operation runs inside `serve`.
     pub(crate) wishes: Option<Arc<Wishes>>,
     pub(crate) until: Until,
     pub(crate) health: Health,
-    /// How far behind a follower is.
+    /// Publishes the lag of `apply` behind its store.
     pub(crate) lag: watch::Sender<Option<Lag>>,
 }
 
 impl Work {
-    /// Closes the hold, unless others use it too.
+    /// Closes the hold, unless it belongs to the server.
     pub(crate) fn close(&self) {
         if self.wishes.is_none() {
             self.hold.close();
         }
     }
 
-    /// Needs a tokio runtime around it.
+    /// Starts listening for a signal or for cancellation. Must be called within a tokio runtime.
     pub(crate) fn stop_signal(&self) -> Outcome<StopSignal> {
         StopSignal::listen_until(self.until.clone())
     }
 }
 
-/// Access to the hold of a data directory.
+/// Runs operations on a hold, locally or through the server.
 #[derive(Debug)]
 pub(crate) enum Access {
     /// This process has opened the hold.
@@ -87,11 +88,11 @@ impl Access {
     pub(crate) fn ask_for_rows<O: Operation>(
         &self,
         operation: &O,
-        row: &mut Rows<'_, O::Row>,
+        emit: &mut Rows<'_, O::Row>,
     ) -> Outcome<O::Report> {
         match self {
-            Access::Own(work) => operation.run(work, row),
-            Access::Served(owner, context) => owner.ask(operation, context, row),
+            Access::Own(work) => operation.run(work, emit),
+            Access::Served(owner, context) => owner.ask(operation, context, emit),
         }
     }
 

@@ -1,8 +1,9 @@
-//! `Owner`: a running `serve` that has the data directory open, and runs operations for other processes.
+//! The client that sends operations to the running `serve` that has the data directory open, and the socket between the
+//! two.
 //!
-//! An operation is a request through a socket in the directory, with its name as the path and its values as
-//! JSON. The answer has one line of JSON for each message and each row. The report is the last line. The
-//! operation stops if the process that asked for it ends.
+//! An operation is an HTTP request over a Unix socket in the data directory, with the operation's name as the path and
+//! its arguments as JSON. The response is JSON Lines: one line for each message or row, and the report last. The server
+//! cancels the operation if the client exits.
 
 use crate::operations::context::Context;
 use crate::operations::operation::{Operation, Rows};
@@ -25,12 +26,12 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
-/// The socket's name in the first data directory. Earlier versions have another name, and another protocol.
+/// The name of the socket in the first data directory. Earlier versions used another name and another protocol.
 pub(crate) const SOCKET: &str = ".ask";
 
 const EARLIER_SOCKET: &str = ".serve";
 
-/// Variables that begin with these say where a store is, and with which account it is read.
+/// The prefixes of the environment variables that select an object store's endpoint and credentials.
 const OF_STORES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
 
 #[derive(Debug, Clone)]
@@ -39,35 +40,35 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    /// Returns the `serve` that has these data directories open, if there is one.
+    /// Returns a client for the server that has these data directories open, if one is running.
     pub(crate) fn find(data_dirs: &[PathBuf]) -> Option<Owner> {
         let owner = Owner { data_dir: data_dirs.first()?.clone() };
         connect(&owner.data_dir).is_ok().then_some(owner)
     }
 
-    /// Has `serve` run an operation.
+    /// Runs an operation in the server, and forwards its messages and rows.
     pub(crate) fn ask<O: Operation>(
         &self,
         operation: &O,
         context: &Context,
-        row: &mut Rows<'_, O::Row>,
+        emit: &mut Rows<'_, O::Row>,
     ) -> Outcome<O::Report> {
-        let asked = Asked {
+        let request = Asked {
             operation,
             is_quiet: context.notes.is_quiet(),
             is_verbose: context.notes.is_verbose(),
             download_options: context.settings.download_options().map(str::to_owned).collect(),
             store_variables: store_variables(),
         };
-        let asked = serde_json::to_vec(&asked).map_err(|error| Failure::usage(error.to_string()))?;
+        let request = serde_json::to_vec(&request).map_err(|error| Failure::usage(error.to_string()))?;
         runtime()?.block_on(async {
-            let answer = self.post(O::NAME, asked).await.map_err(|error| lost(&error))?;
-            let mut lines = answer.into_data_stream().map_err(io::Error::other).into_async_read().lines();
+            let response = self.post(O::NAME, request).await.map_err(|error| lost(&error))?;
+            let mut lines = response.into_data_stream().map_err(io::Error::other).into_async_read().lines();
             while let Some(line) = lines.try_next().await.map_err(|error| lost(&error))? {
                 match serde_json::from_str(&line).map_err(|error| of_other_version(&error))? {
                     Said::Note(text) => context.notes.say(&text),
                     Said::Line(text) => context.notes.tell(&text),
-                    Said::Row(value) => row(read(&value)?)?,
+                    Said::Row(value) => emit(read(&value)?)?,
                     Said::Report(value) => return read(&value),
                     Said::Failure(failure) => return Err(failure),
                 }
@@ -87,27 +88,27 @@ fn read<T: serde::de::DeserializeOwned>(value: &RawValue) -> Outcome<T> {
     serde_json::from_str(value.get()).map_err(|error| of_other_version(&error))
 }
 
-/// Sends a request through a socket. Needs a tokio runtime around it.
+/// Sends an HTTP request over a Unix socket. Must be called within a tokio runtime.
 pub(crate) async fn send(
     socket: UnixStream,
     request: Request<Full<Bytes>>,
 ) -> io::Result<Response<Incoming>> {
     socket.set_nonblocking(true)?;
     let socket = TokioIo::new(tokio::net::UnixStream::from_std(socket)?);
-    let (mut sender, talk) = handshake(socket).await.map_err(io::Error::other)?;
-    // If the connection fails, the answer does, too.
-    tokio::spawn(async move { drop(talk.await) });
+    let (mut sender, connection) = handshake(socket).await.map_err(io::Error::other)?;
+    // The connection's error can be dropped, because it also fails the response.
+    tokio::spawn(async move { drop(connection.await) });
     sender.send_request(request).await.map_err(io::Error::other)
 }
 
-/// Returns the variables of this process that say where a store is.
+/// Returns the non-empty environment variables of this process that configure object stores.
 pub(crate) fn store_variables() -> BTreeMap<String, String> {
-    let all = std::env::vars_os().filter_map(|(name, value)| {
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
         let name = name.into_string().ok()?;
-        let counts = OF_STORES.iter().any(|prefix| name.starts_with(prefix)) && !value.is_empty();
-        counts.then(|| (name, value.to_string_lossy().into_owned()))
+        let is_relevant = OF_STORES.iter().any(|prefix| name.starts_with(prefix)) && !value.is_empty();
+        is_relevant.then(|| (name, value.to_string_lossy().into_owned()))
     });
-    all.collect()
+    variables.collect()
 }
 
 fn lost(error: &io::Error) -> Failure {
@@ -119,11 +120,12 @@ fn lost(error: &io::Error) -> Failure {
 }
 
 pub(crate) fn of_other_version(error: &serde_json::Error) -> Failure {
-    let what = format!("`loghold serve`, which owns the data directory, is of another version: {error}");
-    Failure::new(Exit::Error, what).hint("restart it")
+    let message = format!("`loghold serve`, which owns the data directory, is of another version: {error}");
+    Failure::new(Exit::Error, message).hint("restart it")
 }
 
-/// Listens in a directory that this process owns. If there is a socket already, its process has ended.
+/// Binds the socket in a data directory that this process has locked. An existing socket is therefore stale, and is
+/// removed.
 pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     let disk = host::Disk::open(dir)?;
     for name in [SOCKET, EARLIER_SOCKET] {
@@ -132,7 +134,7 @@ pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     with_short_path(dir, |path| UnixListener::bind(path))
 }
 
-/// A regular file of that name is foreign, and stays.
+/// Removes a stale socket. A regular file of the same name is not Loghold's, and is left alone.
 pub(crate) fn remove_socket(disk: &host::Disk, name: &str) -> io::Result<()> {
     match host::if_there(disk.stat(Path::new(name)))? {
         Some(stat) if stat.kind == host::Kind::Other => disk.remove_file(Path::new(name)),
@@ -144,7 +146,7 @@ fn connect(dir: &Path) -> io::Result<UnixStream> {
     with_short_path(dir, |path| UnixStream::connect(path))
 }
 
-/// Calls `call` with a short path to the socket. The path of a socket can have at most 107 bytes, and the
+/// Calls `call` with a path to the socket through `/proc/self/fd`. A socket path is limited to 107 bytes, and the
 /// directory's own path may be longer.
 fn with_short_path<T>(dir: &Path, call: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     #[expect(clippy::disallowed_methods, reason = "the directory's handle stands for its path")]

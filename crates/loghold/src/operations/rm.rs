@@ -1,6 +1,6 @@
-//! The work of `loghold chunk rm`: removes chunks, and reports which.
+//! `loghold chunk rm`: removes chunks, and reports them.
 //!
-//! A chunk that lies only partly within the given blocks stays.
+//! A chunk that lies only partly within `--blocks` is kept.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -21,11 +21,11 @@ use crate::terminal::notes::Notes;
 use crate::text::block_range::show_block_range;
 use quantity::counted;
 
-/// The wait ends if no chunk was removed for this long. While this process has the directory, no other one
-/// can pin chunks.
+/// The wait for removals times out after this long without progress. No other process can pin chunks while this one has
+/// the data directory.
 const REMOVAL_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// The most leases that are named if they hold chunks back.
+/// The maximum number of leases listed in the message about delayed removals.
 const NAMES_SHOWN_MAX: usize = 5;
 
 impl Operation for RemoveArguments {
@@ -34,24 +34,29 @@ impl Operation for RemoveArguments {
     type Report = Vec<ChunkReport>;
 
     fn removal(&self) -> Option<String> {
-        let ids = self.ids.iter().map(|id| format!(" {id}"));
-        let dataset = self.dataset.iter().map(|dataset| format!(" --dataset {dataset}"));
-        let blocks = self.blocks.iter().map(|blocks| format!(" --blocks {}", show_block_range(blocks)));
-        Some(format!("loghold chunk rm{}", ids.chain(dataset).chain(blocks).collect::<String>()))
+        let mut words = vec!["loghold chunk rm".to_owned()];
+        words.extend(self.ids.iter().map(|id| format!(" {id}")));
+        if let Some(dataset) = &self.dataset {
+            words.push(format!(" --dataset {dataset}"));
+        }
+        if let Some(blocks) = &self.blocks {
+            words.push(format!(" --blocks {}", show_block_range(blocks)));
+        }
+        Some(words.concat())
     }
 
     fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
-        let mut chosen = chosen(hold, notes, self)?;
-        chosen.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));
-        remove(hold, notes, &chosen)
+        let mut selected = chosen(hold, notes, self)?;
+        selected.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));
+        remove(hold, notes, &selected)
     }
 }
 
 fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Vec<ChunkStatus>> {
     let mut statuses = all_statuses(hold);
     let Some(dataset) = &arguments.dataset else {
-        let known = statuses.iter().map(|status| status.id).collect();
-        let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&known));
+        let all_ids = statuses.iter().map(|status| status.id).collect();
+        let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&all_ids));
         let ids = ids.collect::<Outcome<HashSet<ChunkId>>>()?;
         statuses.retain(|status| ids.contains(&status.id));
         return Ok(statuses);
@@ -61,29 +66,29 @@ fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Ve
         return Err(dataset_is_absent(hold, dataset));
     }
     let Some(blocks) = &arguments.blocks else { return Ok(statuses) };
-    let chosen = within(notes, statuses, blocks);
-    if chosen.is_empty() {
+    let selected = within(notes, statuses, blocks);
+    if selected.is_empty() {
         let message = format!("no chunk of {dataset} is inside blocks {}", show_block_range(blocks));
         return Err(Failure::new(Exit::NotFound, message));
     }
-    Ok(chosen)
+    Ok(selected)
 }
 
-fn remove(hold: &Hold, notes: &Notes, chosen: &[ChunkStatus]) -> Outcome<Vec<ChunkReport>> {
-    for status in chosen {
+fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> Outcome<Vec<ChunkReport>> {
+    for status in selected {
         hold.delete_chunk(status.id);
     }
-    let mut reports = Vec::with_capacity(chosen.len());
-    // A damaged lease may hold any chunk.
+    let mut reports = Vec::with_capacity(selected.len());
+    // A lease whose file is corrupt might cover any chunk, so it delays every removal.
     let leases = hold.leases();
     let damaged: Vec<&str> =
         leases.iter().filter(|lease| lease.damage.is_some()).map(|lease| lease.lease.name.as_str()).collect();
-    let mut held_back: BTreeSet<&str> = BTreeSet::new();
-    for status in chosen {
+    let mut blocking_leases: BTreeSet<&str> = BTreeSet::new();
+    for status in selected {
         let is_leased =
             status.state != ChunkState::Partial && (!status.leases.is_empty() || !damaged.is_empty());
         if is_leased {
-            held_back.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
+            blocking_leases.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
         } else {
             wait_gone(hold, status.id)?;
         }
@@ -94,8 +99,8 @@ fn remove(hold: &Hold, notes: &Notes, chosen: &[ChunkStatus]) -> Outcome<Vec<Chu
             ..ChunkReport::new(status)
         });
     }
-    if !held_back.is_empty() {
-        let names = held_back.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
+    if !blocking_leases.is_empty() {
+        let names = blocking_leases.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
         notes.say(&format!(
             "leased chunks are hidden, and their files go when these leases end: {names} (`loghold lease ls`)"
         ));
@@ -103,23 +108,23 @@ fn remove(hold: &Hold, notes: &Notes, chosen: &[ChunkStatus]) -> Outcome<Vec<Chu
     Ok(reports)
 }
 
-/// Waits until a chunk is removed, as long as others are being removed before it.
+/// Waits until a chunk is removed. The timeout restarts as long as other removals make progress.
 fn wait_gone(hold: &Hold, id: ChunkId) -> Outcome<()> {
     loop {
         let removed = hold.totals().removed;
         match hold.wait_gone(id, REMOVAL_TIME_MAX) {
             Err(error) if error.kind() == ErrorKind::TimedOut && hold.totals().removed > removed => {}
-            ended => return Ok(ended?),
+            result => return Ok(result?),
         }
     }
 }
 
 /// Returns the chunks that lie within the given blocks. Reports how many others lie only partly within them.
 fn within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> Vec<ChunkStatus> {
-    let touching = statuses
+    let overlapping = statuses
         .into_iter()
         .filter(|status| status.block_range.start < blocks.end && blocks.start < status.block_range.end);
-    let (inside, beyond): (Vec<_>, Vec<_>) = touching
+    let (inside, beyond): (Vec<_>, Vec<_>) = overlapping
         .partition(|status| blocks.start <= status.block_range.start && status.block_range.end <= blocks.end);
     if !beyond.is_empty() {
         let stay = if beyond.len() == 1 { "stays: it reaches" } else { "stay: they reach" };

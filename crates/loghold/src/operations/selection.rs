@@ -1,5 +1,4 @@
-//! `Selection`: the files that contain a range of blocks, pinned, with a report on each for people and
-//! engines.
+//! Selects the files that contain a block range, and pins their chunks so that the files are not removed.
 
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::text::block_range::show_block_ranges;
 use data_manager::dataset::Dataset;
 use data_manager::suggestion::nearest;
 
-/// What to select.
+/// Selects files by dataset, block range and table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question<'a> {
     pub(crate) dataset: &'a Dataset,
@@ -41,7 +40,7 @@ pub(crate) struct FileReport {
     pub(crate) lease: Option<String>,
 }
 
-/// The files, and pins on their chunks.
+/// The selected files, and the references that pin their chunks.
 #[derive(Debug)]
 pub(crate) struct Selection {
     pub(crate) files: Vec<FileReport>,
@@ -50,9 +49,10 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Finds the files, and pins their chunks. Fails if there is nothing of the dataset, or of the tables.
-    pub(crate) fn find(hold: &Hold, question: Question<'_>) -> Outcome<Selection> {
-        let Question { dataset, blocks, tables } = question;
+    /// Finds the files, and pins their chunks. Fails if the dataset has no local chunks, or if no chunk in the range
+    /// has any of the tables.
+    pub(crate) fn find(hold: &Hold, query: Question<'_>) -> Outcome<Selection> {
+        let Question { dataset, blocks, tables } = query;
         let view = hold.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
         if view.chunks.is_empty() && hold.coverage(dataset.id).is_empty() {
             return Err(dataset_is_absent(hold, dataset));
@@ -91,7 +91,7 @@ impl Selection {
         Err(Failure::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
     }
 
-    /// Takes a lease on the chunks, and adds its name to the files.
+    /// Acquires a lease on the selected chunks, and records its name in each file's report.
     pub(crate) fn lease(
         &mut self,
         hold: &Hold,
@@ -106,28 +106,29 @@ impl Selection {
     }
 }
 
-/// Leaves out each chunk that lies within another one, so that no block is read twice. Of two with the same blocks, the later
-/// one stays. Fails if two share only some.
+/// Drops each chunk that lies within another, so that no block is read twice. Of two chunks with the same range, the
+/// later one is kept. Fails if two chunks overlap partially.
 fn without_repeats(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> Outcome<Vec<ChunkRef>> {
     chunks.reverse();
     chunks.sort_by_key(|chunk| (chunk.block_range().start, std::cmp::Reverse(chunk.block_range().end)));
     chunks.dedup_by(|inner, outer| inner.block_range().end <= outer.block_range().end);
-    let Some([one, other]) =
-        chunks.array_windows().find(|[one, other]| other.block_range().start < one.block_range().end)
+    let Some([left, right]) =
+        chunks.array_windows().find(|[left, right]| right.block_range().start < left.block_range().end)
     else {
         return Ok(chunks);
     };
-    let (shared, [one, other]) =
-        (other.block_range().start..one.block_range().end, [one, other].map(|chunk| hex_id(&chunk.id())));
-    let what = format!(
-        "two chunks of {dataset} have the blocks {}: {one} and {other}",
+    let shared = right.block_range().start..left.block_range().end;
+    let left_id = hex_id(&left.id());
+    let right_id = hex_id(&right.id());
+    let message = format!(
+        "two chunks of {dataset} have the blocks {}: {left_id} and {right_id}",
         show_block_ranges(&[shared])
     );
-    Err(Failure::new(Exit::Error, what).hint("remove one of them with `loghold chunk rm`"))
+    Err(Failure::new(Exit::Error, message).hint("remove one of them with `loghold chunk rm`"))
 }
 
-/// Waits until the chunks that only this lease kept are removed, so that the next command does not see them.
-/// Does not wait for long.
+/// Waits until the chunks that only this lease kept are removed, so that the next command does not see them. Gives up
+/// at the first timeout.
 pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
     const REMOVAL_TIME_MAX: Duration = Duration::from_secs(10);
     let is_freed = |status: &ChunkStatus| {
@@ -137,26 +138,26 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
         if hold.status(*id).is_some_and(|status| is_freed(&status))
             && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
         {
-            // The next start removes the rest.
+            // The remaining chunks are removed when the hold is next opened.
             return;
         }
     }
 }
 
-/// Returns a name that no other process makes up.
+/// Generates a unique lease name from `purpose`, the process id and the time.
 pub(crate) fn made_up_name(purpose: &str) -> String {
     let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     format!("{purpose}-{}-{:x}", std::process::id(), since.as_millis())
 }
 
-/// Returns the owner of a lease as text, without control characters, and cut to the allowed length.
+/// Sanitizes the owner of a lease: replaces control characters, and truncates it to the length limit.
 pub(crate) fn owner_text(text: &str) -> String {
     let mut owner = text.replace(char::is_control, " ");
     owner.truncate(owner.floor_char_boundary(LEASE_OWNER_BYTES_MAX));
     owner
 }
 
-/// Returns the lease with this name.
+/// Returns the lease with this name, or an error that suggests a similar name.
 pub(crate) fn lease_named(hold: &Hold, name: &str) -> Outcome<LeaseStatus> {
     let statuses = hold.leases();
     let names: Vec<String> = statuses.iter().map(|status| status.lease.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! The report on the state of a hold, for people and for programs.
+//! The status report of the hold (chunk cache): its health conditions, chunks, data directories and sources.
 
 use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
@@ -12,7 +12,7 @@ use crate::health::trouble::Trouble;
 use crate::reports::chunk::{BlocksReport, ChunkReport, order};
 use crate::reports::path::PathReport;
 
-/// The most rows in a list. The counts beside a list include all rows.
+/// The maximum length of each list in the report. The count beside a list includes the omitted rows.
 const ROWS_MAX: usize = 1000;
 
 /// The state of the chunks, disks and sources. Later versions may add fields, and keep the meaning of these.
@@ -83,14 +83,16 @@ pub(crate) struct SourceReport {
 
 impl StatusReport {
     pub(crate) fn of(hold: &Hold, health: &Health) -> StatusReport {
-        let (totals, data_dirs, sources) = (hold.totals(), hold.data_dirs(), hold.sources());
-        let troubles = health.troubles(hold);
+        let totals = hold.totals();
+        let data_dirs = hold.data_dirs();
+        let sources = hold.sources();
+        let conditions = health.troubles(hold);
         let mut missing: Vec<ChunkStatus> = hold.statuses_unready();
         missing.retain(is_missing);
         missing.sort_by_key(order);
         StatusReport {
-            is_well: troubles.is_empty(),
-            troubles,
+            is_well: conditions.is_empty(),
+            troubles: conditions,
             chunks: Counts::of(&totals, &hold.partial_chunks()),
             data_dirs: data_dirs.iter().map(DataDirReport::of).collect(),
             datasets: hold.datasets().iter().map(|id| BlocksHere::of(hold, id)).collect(),
@@ -101,8 +103,8 @@ impl StatusReport {
     }
 }
 
-/// Returns whether a chunk should be readable, but is not. If its files are away, it was wanted when it
-/// arrived.
+/// Returns whether a chunk that is not ready should be: it is desired, or it was downloaded and its files are now
+/// unreachable.
 pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
     status.is_wanted || status.state == ChunkState::Away
 }

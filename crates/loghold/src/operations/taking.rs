@@ -1,4 +1,4 @@
-//! Takes the lease of `loghold with`.
+//! The operation that acquires the lease of `loghold with`.
 
 use crate::args::lease::LeaseNewArguments;
 use crate::operations::lease;
@@ -7,7 +7,7 @@ use crate::operations::operation::{Operation, Rows, Work};
 use crate::process::exit::Outcome;
 use serde::{Deserialize, Serialize};
 
-/// Takes a lease on the files that a command reads.
+/// Acquires a lease on the files that the child process of `loghold with` reads.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Taking {
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! Reads chunks back, and fetches damaged ones again.
+//! `loghold chunk verify`: checks chunks against their digests, and downloads damaged ones again.
 
 use crate::args::VerifyArguments;
 use crate::operations::fetched::{End, fetch};
@@ -31,19 +31,20 @@ pub(crate) struct Damage {
     pub(crate) error: Option<String>,
 }
 
-/// How often progress is shown.
+/// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
 
-/// The most chunks in quarantine that are named.
+/// The maximum number of quarantined chunks listed in a message.
 const PUT_ASIDE_SHOWN_MAX: usize = 5;
 
-/// The signature of a URL is not stored, and neither is the fact that it had one.
+/// A hint for failed repairs. The hold (chunk cache) stores neither the signature of a presigned URL nor the fact that
+/// it had one.
 const IF_SIGNED: &str = "if its address was signed: ask for it again with `chunk get`, for queries and user information are not kept";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Verified {
     pub(crate) damaged: Vec<Damage>,
-    /// The exit code of the signal that ended the command before all chunks were healed.
+    /// The exit code of the signal that stopped the command before all chunks were repaired.
     pub(crate) stopped: Option<Exit>,
 }
 
@@ -53,15 +54,16 @@ impl Operation for VerifyArguments {
     type Report = Verified;
 
     fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Verified> {
-        let (hold, notes) = (&work.hold, &work.notes);
+        let hold = &work.hold;
+        let notes = &work.notes;
         if hold.list_chunks().is_empty() {
             look_through(work);
         }
-        let known = hold.list_chunks().into_iter().collect();
+        let all_ids = hold.list_chunks().into_iter().collect();
         let chunks =
-            self.ids.iter().map(|prefix| prefix.resolve(&known)).collect::<Outcome<Vec<ChunkId>>>()?;
-        let what = Verify { chunks, bytes_per_second_max: self.rate, ..Verify::default() };
-        let report = read_back(work, hold.verify(what)?)?;
+            self.ids.iter().map(|prefix| prefix.resolve(&all_ids)).collect::<Outcome<Vec<ChunkId>>>()?;
+        let options = Verify { chunks, bytes_per_second_max: self.rate, ..Verify::default() };
+        let report = read_back(work, hold.verify(options)?)?;
         let (settling, end) = heal(work, &report)?;
         say_what_is_away(&hold.statuses(), notes);
         say(notes, &report);
@@ -73,7 +75,7 @@ impl Operation for VerifyArguments {
     }
 }
 
-/// Waits until everything is read, and shows the progress.
+/// Waits until the verification has read all chunks, and shows its progress.
 fn read_back(work: &Work, mut verification: Verification) -> Outcome<VerifyReport> {
     runtime()?.block_on(async {
         let mut stop = work.stop_signal()?;
@@ -82,8 +84,8 @@ fn read_back(work: &Work, mut verification: Verification) -> Outcome<VerifyRepor
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let clock = Clock::system();
         let began = clock.monotonic();
-        let end = loop {
-            let reached = verification.progress();
+        let result = loop {
+            let verified = verification.progress();
             tokio::select! {
                 report = verification.finished() => break report.ok_or_else(|| {
                     Failure::new(Exit::Error, "the hold was closed before everything was read")
@@ -92,29 +94,29 @@ fn read_back(work: &Work, mut verification: Verification) -> Outcome<VerifyRepor
                     break Err(Failure::new(exit, "stopped before everything was read"));
                 }
                 _ = ticks.tick() => {
-                    progress.show(clock.monotonic().saturating_sub(began), &overall(reached), &[]);
+                    progress.show(clock.monotonic().saturating_sub(began), &overall(verified), &[]);
                 }
             }
         };
         progress.finish();
-        end
+        result
     })
 }
 
-fn overall(reached: VerifyProgress) -> Overall {
+fn overall(verified: VerifyProgress) -> Overall {
     let count = |number| usize::try_from(number).unwrap_or(usize::MAX);
     Overall {
-        chunks_ready: count(reached.chunks_done),
+        chunks_ready: count(verified.chunks_done),
         chunks_given_up: 0,
-        chunks_all: count(reached.chunks_total),
-        bytes_done: reached.bytes_done,
-        bytes_all: Some(reached.bytes_total),
-        bytes_fetched: reached.bytes_done,
+        chunks_all: count(verified.chunks_total),
+        bytes_done: verified.bytes_done,
+        bytes_all: Some(verified.bytes_total),
+        bytes_fetched: verified.bytes_done,
     }
 }
 
-/// Waits until the damaged chunks are fetched again. Without a known source, a chunk is no longer wanted, and
-/// is not waited for.
+/// Waits until the damaged chunks are downloaded again. A chunk without a known source is no longer desired, and is
+/// skipped.
 fn heal(work: &Work, report: &VerifyReport) -> Outcome<(Settling, End)> {
     let hold = &work.hold;
     let is_fetched = |id: &ChunkId| hold.status(*id).is_some_and(|status| status.is_wanted);
@@ -124,8 +126,8 @@ fn heal(work: &Work, report: &VerifyReport) -> Outcome<(Settling, End)> {
             Wanted { chunks: ids.iter().map(|id| (*id, None)).collect(), patience: Patience::Time(PATIENCE) };
         let fetched_bytes = hold.totals().fetched_bytes;
         let (settling, end) = fetch(work, wanted, Some(PATIENCE), || Ok(()))?;
-        // If a disk takes no more writes, downloads neither fail nor end. So the wait is over when no more
-        // bytes arrive.
+        // On a disk that accepts no more writes, downloads neither fail nor finish. So the wait ends after a timeout in
+        // which no bytes arrived.
         if end != End::TimedOut || hold.totals().fetched_bytes == fetched_bytes {
             return Ok((settling, end));
         }
@@ -133,7 +135,8 @@ fn heal(work: &Work, report: &VerifyReport) -> Outcome<(Settling, End)> {
 }
 
 fn say(notes: &Notes, report: &VerifyReport) {
-    let (sound, damaged) = (counted(report.sound, "chunk"), report.damaged.len());
+    let sound = counted(report.sound, "chunk");
+    let damaged = report.damaged.len();
     let are = if report.sound == 1 { "is" } else { "are" };
     let were = if damaged == 1 { "was" } else { "were" };
     let bytes = show_bytes(report.bytes);
@@ -146,8 +149,8 @@ fn say(notes: &Notes, report: &VerifyReport) {
     }
 }
 
-/// Reports chunks that were found damaged, now or earlier, and are still not here. A request to fetch them
-/// again ends with the process that made it.
+/// Reports the chunks that were quarantined, now or earlier, and are still missing. The request to download such a
+/// chunk again does not survive a restart.
 fn say_what_is_put_aside(Work { hold, settings, notes, .. }: &Work) {
     let ids: BTreeSet<ChunkId> = settings.data_dirs().iter().flat_map(|dir| ids_put_aside(dir)).collect();
     let is_here = |id: &ChunkId| hold.status(*id).is_some_and(|status| status.state == ChunkState::Ready);
@@ -162,8 +165,7 @@ fn say_what_is_put_aside(Work { hold, settings, notes, .. }: &Work) {
     ));
 }
 
-/// Returns the chunks with damaged files in the quarantine of a data directory. If it cannot be read, that is
-/// no reason to fail.
+/// Returns the ids of the chunks in a data directory's `.quarantine`. An unreadable quarantine counts as empty.
 fn ids_put_aside(data_dir: &Path) -> Vec<ChunkId> {
     let listed = Disk::open(data_dir).and_then(|disk| disk.list(Path::new(".quarantine")));
     let names = listed.unwrap_or_default().into_iter().filter_map(|entry| entry.name.into_string().ok());
@@ -175,7 +177,7 @@ pub(crate) fn damages(hold: &Hold, report: &VerifyReport, settling: &Settling) -
         let source = hold.status(*id).and_then(|status| status.source);
         source.is_some_and(|source| !source.starts_with("file:"))
     };
-    let why = |id: &ChunkId| match settling.given_up().get(id) {
+    let repair_error = |id: &ChunkId| match settling.given_up().get(id) {
         _ if settling.is_ready(id) => None,
         Some(error) if is_remote(id) => Some(format!("{error}; {IF_SIGNED}")),
         Some(error) => Some(error.clone()),
@@ -189,7 +191,7 @@ pub(crate) fn damages(hold: &Hold, report: &VerifyReport, settling: &Settling) -
             id: hex_id(id),
             reason: reason.clone(),
             is_healed: settling.is_ready(id),
-            error: why(id),
+            error: repair_error(id),
         })
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The work of `loghold chunk wait`: waits until all blocks of a range can be read.
+//! `loghold chunk wait`: waits until all blocks of a range can be read.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,20 +21,24 @@ impl Operation for WaitArguments {
     type Report = ();
 
     fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<()> {
-        let (hold, dataset, blocks) = (&work.hold, &self.dataset, &self.blocks);
+        let hold = &work.hold;
+        let dataset = &self.dataset;
+        let blocks = &self.blocks;
         look(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
         let gaps = hold.find_range(dataset.id, blocks.clone()).gaps;
-        let coming = coming(hold, self, &gaps);
-        let is_coming = |gap: &Range<u64>| coming.iter().any(|status| overlap(&status.block_range, gap));
-        let nobody_fetches: Vec<_> = gaps.into_iter().filter(|gap| !is_coming(gap)).collect();
-        if !nobody_fetches.is_empty() {
-            let shown = show_block_ranges(&nobody_fetches);
+        let downloading = coming(hold, self, &gaps);
+        let is_downloading =
+            |gap: &Range<u64>| downloading.iter().any(|status| overlap(&status.block_range, gap));
+        let uncovered: Vec<_> = gaps.into_iter().filter(|gap| !is_downloading(gap)).collect();
+        if !uncovered.is_empty() {
+            let shown = show_block_ranges(&uncovered);
             let message = format!("blocks {shown} of {dataset} are not here, and nothing downloads them");
             return Err(Failure::new(Exit::Incomplete, message).hint("fetch them with `loghold chunk get`"));
         }
-        wait_for(work, self, coming)?;
+        wait_for(work, self, downloading)?;
         let view = hold.find_range(dataset.id, blocks.clone());
-        let (range, chunks) = (show_block_range(blocks), counted(view.chunks.len(), "chunk"));
+        let range = show_block_range(blocks);
+        let chunks = counted(view.chunks.len(), "chunk");
         work.notes.say(&format!("blocks {range} of {dataset} are here, in {chunks}"));
         Ok(())
     }
@@ -53,9 +57,9 @@ fn coming(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<Ch
 }
 
 /// Waits until these chunks are ready or given up. Fails if blocks are still missing then.
-fn wait_for(work: &Work, arguments: &WaitArguments, coming: Vec<ChunkStatus>) -> Outcome<()> {
+fn wait_for(work: &Work, arguments: &WaitArguments, downloading: Vec<ChunkStatus>) -> Outcome<()> {
     let chunks: HashMap<ChunkId, Option<u64>> =
-        coming.into_iter().map(|status| (status.id, status.bytes_total)).collect();
+        downloading.into_iter().map(|status| (status.id, status.bytes_total)).collect();
     let wanted = Wanted { chunks, patience: Patience::Time(PATIENCE) };
     let (settling, end) = fetch(work, wanted, arguments.timeout, || Ok(()))?;
     let gaps = work.hold.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
@@ -74,6 +78,6 @@ fn wait_for(work: &Work, arguments: &WaitArguments, coming: Vec<ChunkStatus>) ->
     })
 }
 
-fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
-    one.start < other.end && other.start < one.end
+fn overlap(left: &Range<u64>, right: &Range<u64>) -> bool {
+    left.start < right.end && right.start < left.end
 }

@@ -1,4 +1,4 @@
-//! Finds everything that is known of a block or a chunk.
+//! `loghold chunk why`: reports the state of a chunk, or of all chunks that contain a block.
 
 use crate::args::WhyArguments;
 use crate::operations::operation::{Operation, Rows, Work};

@@ -1,5 +1,5 @@
-//! `Wishes`: chunks that other processes have asked `serve` to fetch, and that are not here yet. They are
-//! kept in a file, and the next start continues with them.
+//! The downloads that other processes have requested from `serve`, and that have not finished. They are persisted in a
+//! file, so that they resume after a restart.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -13,13 +13,13 @@ use host::{Disk, locked};
 
 use crate::process::input::read_if_there;
 
-/// The file's name in the first data directory. Each line is a descriptor.
+/// The name of the file of pending downloads, in the first data directory. Each line is a chunk descriptor.
 const FILE: &str = ".wanted";
 
 #[derive(Debug)]
 pub(crate) struct Wishes {
     disk: Disk,
-    /// Held while the file is read and replaced.
+    /// Serializes the read-modify-write cycles of the file.
     turn: Mutex<()>,
 }
 
@@ -28,21 +28,23 @@ impl Wishes {
         Ok(Wishes { disk: Disk::open(data_dir)?, turn: Mutex::default() })
     }
 
-    /// Notes chunks that are about to be requested from the hold.
+    /// Persists downloads before they are requested from the hold (chunk cache). An entry with the same chunk id is
+    /// replaced.
     pub(crate) fn add(&self, descriptors: &[Descriptor]) -> io::Result<()> {
-        self.change(|wishes| {
-            let is_new = |wish: &&Descriptor| !descriptors.iter().any(|descriptor| descriptor.id == wish.id);
-            wishes.iter().filter(is_new).chain(descriptors).cloned().collect()
+        self.change(|pending| {
+            let is_kept =
+                |entry: &&Descriptor| !descriptors.iter().any(|descriptor| descriptor.id == entry.id);
+            pending.iter().filter(is_kept).chain(descriptors).cloned().collect()
         })
     }
 
-    /// Requests the chunks that were noted before this start. One that the hold now refuses is not requested
-    /// again.
+    /// Requests the downloads that were pending at the last shutdown. A chunk that the hold now rejects is dropped from
+    /// the file.
     pub(crate) fn resume(&self, hold: &Hold) -> io::Result<()> {
-        for wish in self.read()? {
-            hold.note_dataset(wish.dataset.text());
-            match hold.download_with(wish.chunk(), Priority(wish.priority)) {
-                // A failed disk says nothing about the chunk, so its note has to stay.
+        for entry in self.read()? {
+            hold.note_dataset(entry.dataset.text());
+            match hold.download_with(entry.chunk(), Priority(entry.priority)) {
+                // A disk error says nothing about the chunk, so its entry must stay in the file.
                 Err(error) if error.kind() == data_manager::ErrorKind::Io => {
                     return Err(io::Error::other(error));
                 }
@@ -53,16 +55,16 @@ impl Wishes {
         self.settle(hold)
     }
 
-    /// Removes the notes of chunks that are here, or that nobody wants any more.
+    /// Removes the entries of chunks that are ready or no longer desired.
     pub(crate) fn settle(&self, hold: &Hold) -> io::Result<()> {
-        let is_open = |wish: &Descriptor| {
-            hold.status(wish.id).is_some_and(|status| status.is_wanted && status.state != ChunkState::Ready)
+        let is_pending = |entry: &Descriptor| {
+            hold.status(entry.id).is_some_and(|status| status.is_wanted && status.state != ChunkState::Ready)
         };
-        self.change(|wishes| wishes.iter().filter(|wish| is_open(wish)).cloned().collect())
+        self.change(|pending| pending.iter().filter(|entry| is_pending(entry)).cloned().collect())
     }
 
     fn change(&self, change: impl FnOnce(&[Descriptor]) -> Vec<Descriptor>) -> io::Result<()> {
-        let _turn = locked(&self.turn);
+        let _guard = locked(&self.turn);
         let before = self.read()?;
         let after = change(&before);
         if after == before {
@@ -79,6 +81,6 @@ impl Wishes {
         let text = read_if_there(&self.disk, Path::new(FILE), INPUT_BYTES_MAX + 1)?;
         let Some(text) = text else { return Ok(Vec::new()) };
         parse_descriptors(&text)
-            .map_err(|what| io::Error::new(ErrorKind::InvalidData, format!("{FILE}: {what}")))
+            .map_err(|problem| io::Error::new(ErrorKind::InvalidData, format!("{FILE}: {problem}")))
     }
 }

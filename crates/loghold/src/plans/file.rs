@@ -1,11 +1,11 @@
-//! Reads the file of a plan, and finds its log.
+//! Reads the file of a sealing plan, and the log directory in `LOGHOLD_LOG`.
 
 use crate::process::exit::{Failure, Outcome};
 use crate::process::input::read_text;
 use sealer::{Plan, Upkeep};
 use std::path::{Path, PathBuf};
 
-/// A plan only lists some tables and their columns, so a longer file is not a plan.
+/// The size limit of a plan file.
 pub(crate) const PLAN_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn read_plan(path: &Path) -> Outcome<Plan> {

@@ -1,4 +1,4 @@
-//! What a sealer and its keeper tell the user, in a command and in the daemon.
+//! User-facing messages about sealing and compaction, shared by `loghold seal` and the server.
 
 use crate::process::exit::Outcome;
 use crate::terminal::notes::Notes;
@@ -10,7 +10,7 @@ use sealer::FileKind;
 use sealer::{Error, Manifest, Misfits, Plan, Retain, Untaken};
 use serde::Serialize;
 
-/// Warns of a plan that loses values.
+/// Warns if a plan loses data: it trims sealed records from the log, and no table keeps them whole.
 pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
     if plan.retain == Retain::Unsealed && !plan.keeps_records() {
         notes.say(
@@ -20,15 +20,15 @@ pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
     }
 }
 
-/// Reports records that do not fit the plan.
-pub(crate) fn say_misfits(notes: &Notes, misfits: Option<&Misfits>, what: &str) {
+/// Reports misfits (records that do not match the plan). `outcome` says what happened to them.
+pub(crate) fn say_misfits(notes: &Notes, misfits: Option<&Misfits>, outcome: &str) {
     if let Some(Misfits { records, first, reason, .. }) = misfits {
         let records = counted(*records, "record");
-        notes.say(&format!("{records} {what}; the first is record {first}: {reason}"));
+        notes.say(&format!("{records} {outcome}; the first is record {first}: {reason}"));
     }
 }
 
-/// Reports the values of a new chunk's records that it does not have.
+/// Reports the values that a new chunk lacks, because no column of the plan takes them.
 pub(crate) fn say_untaken(notes: &Notes, untaken: &Untaken) {
     notes.say(&format!(
         "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
@@ -41,7 +41,7 @@ pub(crate) const UNPLACED: &str = "cannot be placed";
 
 pub(crate) const OVERTAKEN: &str = "another sealer was first; continuing after it";
 
-/// Reports a new chunk, and the records that it has rejected.
+/// Prints a newly sealed chunk, and reports the records that were rejected from it.
 pub(crate) fn tell_sealed(
     chunk: &Manifest,
     rejected: Option<&Misfits>,
@@ -57,18 +57,18 @@ pub(crate) fn upkeep_failed(error: &Error) -> String {
     format!("merging or removing files has failed, and is tried again: {error}")
 }
 
-/// Returns a sentence about the records that may not be sealed yet, because a relay has not confirmed them.
+/// Returns a message if sealing is waiting for a relay to confirm records.
 pub(crate) fn unconfirmed(log: &Reader) -> Result<Option<String>, Error> {
-    Ok(slowest_relay(log)?.filter(|relay| relay.lag > 0).map(|relay| {
-        let (name, records) = (relay.name, counted(relay.lag, "record"));
-        format!(
-            "the relay {name} has not confirmed {records} yet, and only confirmed records are sealed: keep \
-             `loghold log relay` running, or remove its consumer"
-        )
-    }))
+    let Some(relay) = slowest_relay(log)?.filter(|relay| relay.lag > 0) else { return Ok(None) };
+    let name = relay.name;
+    let records = counted(relay.lag, "record");
+    Ok(Some(format!(
+        "the relay {name} has not confirmed {records} yet, and only confirmed records are sealed: keep \
+         `loghold log relay` running, or remove its consumer"
+    )))
 }
 
-/// A chunk that was sealed. Its fields are an interface.
+/// A newly sealed chunk. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 pub(crate) struct ChunkReport {
     sequence: u64,

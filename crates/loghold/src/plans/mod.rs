@@ -1,4 +1,4 @@
-//! What `loghold seal` and the daemon share about the plan of a log.
+//! Code for sealing plans that `loghold seal` and the server share.
 
 pub(crate) mod file;
 pub(crate) mod messages;

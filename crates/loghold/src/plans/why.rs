@@ -1,4 +1,4 @@
-//! `WhyReport`: how far sealing is, and why it is not further.
+//! The report of `loghold seal --why`: how far sealing has progressed, and what it is waiting for.
 
 use crate::plans::messages::unconfirmed;
 use crate::process::exit::Outcome;
@@ -30,25 +30,27 @@ pub(crate) struct WhyReport {
     reason: String,
 }
 
-/// Reports how far a sealer with this plan is.
+/// Reports the sealing progress of a plan, with a dry run on the next records.
 pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<WhyReport> {
-    let why = sealer::why(plan, log, store, &Clock::system())?;
-    let (state, reason) = match &why.state {
+    let diagnosis = sealer::why(plan, log, store, &Clock::system())?;
+    let (state, reason) = match &diagnosis.state {
         SealState::Ready { last } => ("ready", format!("the next chunk ends with record {last}")),
-        SealState::Waiting => ("waiting", waiting(plan, &why)),
+        SealState::Waiting => ("waiting", waiting(plan, &diagnosis)),
         SealState::Halted(halt) => ("halted", halt.to_string()),
     };
-    let by_relay = unconfirmed(log)?.filter(|_| why.state == SealState::Waiting);
-    let mut reasons = vec![by_relay.unwrap_or(reason)];
-    if why.state == SealState::Waiting
-        && let Some(misfits) = sealer::unplaced(plan, log, why.sealed.as_ref())?
+    let mut reasons = match unconfirmed(log)? {
+        Some(relay_reason) if diagnosis.state == SealState::Waiting => vec![relay_reason],
+        _ => vec![reason],
+    };
+    if diagnosis.state == SealState::Waiting
+        && let Some(misfits) = sealer::unplaced(plan, log, diagnosis.sealed.as_ref())?
     {
         let Misfits { records, first, reason, .. } = misfits;
         reasons.push(format!("{records} records cannot be placed, the first is {first}: {reason}"));
     }
-    let (trial, untaken) = match why.state {
+    let (trial, untaken) = match diagnosis.state {
         SealState::Halted(_) => (None, None),
-        _ => sealer::trial_with_untaken(plan, log, store, &why)?.unzip(),
+        _ => sealer::trial_with_untaken(plan, log, store, &diagnosis)?.unzip(),
     };
     let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
     let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());
@@ -57,18 +59,22 @@ pub(crate) fn report_on(plan: &Plan, log: &Reader, store: &Store) -> Outcome<Why
         let kinds = misfits.kinds.iter().map(|kind| format!("record {}: {}", kind.first, kind.reason));
         let kinds = kinds.collect::<Vec<_>>().join("; ");
         reasons.push(format!("{tried_rejected} of {tried_records} records would be rejected: {kinds}"));
-    } else {
-        reasons.extend(trial.as_ref().and_then(Trial::doubt));
+    } else if let Some(doubt) = trial.as_ref().and_then(Trial::doubt) {
+        reasons.push(doubt);
     }
-    reasons.extend(untaken.filter(|untaken| !untaken.is_empty()).map(|untaken| untaken.to_string()));
+    if let Some(untaken) = untaken
+        && !untaken.is_empty()
+    {
+        reasons.push(untaken.to_string());
+    }
     Ok(WhyReport {
         state,
-        sealed_block: why.sealed.as_ref().map(|chunk| chunk.last_block),
-        sealed_transid: why.sealed.as_ref().map(|chunk| chunk.last_transid),
-        last_transid: why.last.map(TransId::get),
-        unsealed_records: why.unsealed,
-        final_records: why.pending.records,
-        final_bytes: why.pending.bytes,
+        sealed_block: diagnosis.sealed.as_ref().map(|chunk| chunk.last_block),
+        sealed_transid: diagnosis.sealed.as_ref().map(|chunk| chunk.last_transid),
+        last_transid: diagnosis.last.map(TransId::get),
+        unsealed_records: diagnosis.unsealed,
+        final_records: diagnosis.pending.records,
+        final_bytes: diagnosis.pending.bytes,
         tried_records,
         tried_rejected,
         reason: reasons.join("; "),
@@ -88,13 +94,13 @@ impl WhyReport {
     }
 }
 
-fn waiting(plan: &Plan, why: &Why) -> String {
-    if why.unsealed == 0 {
+fn waiting(plan: &Plan, diagnosis: &Why) -> String {
+    if diagnosis.unsealed == 0 {
         return "all records of the log are sealed".to_string();
     }
     match plan.finality {
         Finality::Mark => "what is final is known to the process that writes the log".to_string(),
-        Finality::Lag(lag) if why.pending.records == 0 => {
+        Finality::Lag(lag) if diagnosis.pending.records == 0 => {
             format!(
                 "no block is whole and final: {lag} more have to follow one; if the log is complete, `seal --end` seals it"
             )
@@ -102,8 +108,8 @@ fn waiting(plan: &Plan, why: &Why) -> String {
         Finality::Lag(_) => {
             let records = plan.cut.records.map(|records| format!("{records} records"));
             let age = plan.cut.age.map(|age| format!("an age of {} s", age.as_secs()));
-            let bounds = [records, Some(format!("{} bytes", plan.cut.bytes)), age];
-            format!("a chunk ends with {}", bounds.into_iter().flatten().collect::<Vec<_>>().join(" or "))
+            let limits = [records, Some(format!("{} bytes", plan.cut.bytes)), age];
+            format!("a chunk ends with {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" or "))
         }
     }
 }

@@ -1,38 +1,41 @@
-//! Lets this process become the same program anew. Nothing of the old one is left then: no thread, no lock, no request.
+//! Restarts the program in place with `exec`, so that no thread, lock or request of the old instance survives.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::process::exit::Failure;
 
-/// A daemon sets this for itself.
+/// The environment variable by which a fenced server informs its own next instance.
 const OVERTAKEN: &str = "LOGHOLD_OVERTAKEN";
 
-/// Returns whether this process has had its namespace, and has lost it, or has failed to take it over.
+/// Returns whether this process has restarted because it was fenced, or because its failover did not succeed.
 pub(crate) fn was_overtaken() -> bool {
     std::env::var_os(OVERTAKEN).is_some()
 }
 
-/// It returns only if it fails.
+/// Restarts the program with the same arguments. Returns only on failure.
 pub(crate) fn begin_again() -> Failure {
     begin_with(&[])
 }
 
-/// It returns only if it fails.
+/// Restarts the program, and marks the new instance as fenced. Returns only on failure.
 pub(crate) fn begin_overtaken() -> Failure {
     begin_with(&[(OVERTAKEN, "1")])
 }
 
 fn begin_with(variables: &[(&str, &str)]) -> Failure {
-    // The first path gives the process its usual name, and the second one also works after an upgrade has replaced the file.
-    let begin = |program| {
-        let mut words = std::env::args_os();
+    let exec = |program| {
+        let mut args = std::env::args_os();
         Command::new(program)
-            .arg0(words.next().unwrap_or_default())
-            .args(words)
+            .arg0(args.next().unwrap_or_default())
+            .args(args)
             .envs(variables.iter().copied())
             .exec()
     };
-    drop(std::env::current_exe().map(begin));
-    Failure::io("starting the program anew", &begin("/proc/self/exe".into()))
+    // The real path preserves the process name. `/proc/self/exe` is the fallback, which also works after an upgrade has
+    // replaced the file.
+    if let Ok(program) = std::env::current_exe() {
+        drop(exec(program));
+    }
+    Failure::io("starting the program anew", &exec("/proc/self/exe".into()))
 }

@@ -1,4 +1,4 @@
-//! How the program ends: its exit codes, and failures with a message and a hint.
+//! Exit codes, the error type of commands, and the conversions of library errors into it.
 
 use std::error::Error as _;
 use std::process::ExitCode;
@@ -26,7 +26,7 @@ Exit codes:
   130  stopped by ^C; 143: by SIGTERM. The next run continues with what was downloaded
   141  the reader of stdout has ended";
 
-/// The exit codes. Their numbers are an interface: scripts depend on them.
+/// The exit codes. Their values are a stable interface, because scripts depend on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Exit {
     Done = 0,
@@ -52,7 +52,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command has failed, and what the user can do next.
+/// The error of a command: an exit code, a message, and an optional hint on what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
@@ -62,7 +62,7 @@ pub(crate) struct Failure {
 
 const MORE_HANDLES: &str = "allow more open files: `ulimit -n 1024`";
 
-/// The result of a command and of most of its parts.
+/// The result of a command, and of most functions that commands call.
 pub(crate) type Outcome<T> = Result<T, Failure>;
 
 impl Failure {
@@ -74,14 +74,14 @@ impl Failure {
         Failure::new(Exit::Usage, message)
     }
 
-    /// Returns the failure of a file operation. `what` is the operation, such as "reading chunks.json".
-    pub(crate) fn io(what: impl fmt::Display, error: &io::Error) -> Failure {
+    /// Converts an I/O error. `action` describes the operation, such as "reading chunks.json".
+    pub(crate) fn io(action: impl fmt::Display, error: &io::Error) -> Failure {
         let exit = match error.kind() {
             io::ErrorKind::NotFound => Exit::NotFound,
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Exit::DiskFull,
             _ => Exit::Error,
         };
-        let failure = Failure::new(exit, format!("{what}: {error}"));
+        let failure = Failure::new(exit, format!("{action}: {error}"));
         if lacks_handles(error) { failure.hint(MORE_HANDLES) } else { failure }
     }
 
@@ -118,13 +118,13 @@ impl From<Error> for Failure {
     }
 }
 
-/// Returns what helps if the operating system refuses to use a data directory.
+/// Returns a hint for an OS error on a data directory.
 fn advice(error: &io::Error) -> Option<&'static str> {
     if lacks_handles(error) {
         return Some(MORE_HANDLES);
     }
     match error.kind() {
-        // The error itself says what helps.
+        // This error's message already includes the remedy.
         io::ErrorKind::PermissionDenied if is_of_stranger(error) => None,
         io::ErrorKind::PermissionDenied => {
             Some("run as the user who owns the data directory: only its owner may read it")
@@ -182,7 +182,7 @@ impl From<streams::Error> for Failure {
 }
 
 impl Failure {
-    /// Returns why a log could not be rolled back.
+    /// Converts an error from truncating a log, with a hint if the target record was already trimmed.
     pub(crate) fn of_truncate(error: streams::Error) -> Failure {
         let is_trimmed = matches!(error, streams::Error::Log(rtrans::Error::Trimmed { .. }));
         let failure = Failure::from(error);
@@ -197,47 +197,55 @@ impl From<rtrans::Error> for Failure {
         let (exit, hint) = match &error {
             Log::DiskFull(_) | Log::Full { .. } => (
                 Exit::DiskFull,
-                "what is in the log is kept: trims, and everything that only reads, work as before",
+                Some("what is in the log is kept: trims, and everything that only reads, work as before"),
             ),
-            Log::Locked { .. } => (Exit::Locked, "end the other process; the log can be read meanwhile"),
+            Log::Locked { .. } => {
+                (Exit::Locked, Some("end the other process; the log can be read meanwhile"))
+            }
             Log::Follower { .. } => (
                 Exit::Error,
-                "append there; `loghold log replica` keeps this one at it, and `loghold log take-over` makes this one the first",
+                Some(
+                    "append there; `loghold log replica` keeps this one at it, and `loghold log take-over` makes this one the first",
+                ),
             ),
             Log::NotALog { .. } => {
-                (Exit::NotFound, "create one with `loghold log init`, or `append --create`")
+                (Exit::NotFound, Some("create one with `loghold log init`, or `append --create`"))
             }
-            Log::Corrupt(_) => (Exit::Corrupt, "run `loghold log check`"),
+            Log::Corrupt(_) => (Exit::Corrupt, Some("run `loghold log check`")),
             Log::Poisoned(error) if error.kind() == io::ErrorKind::NotFound => (
                 Exit::Error,
-                "the log is gone, with the records in it: restore a backup, or create a new one",
+                Some("the log is gone, with the records in it: restore a backup, or create a new one"),
             ),
             Log::Poisoned(_) => (
                 Exit::Error,
-                "records with printed ids are safe; repair the disk, and continue after the last record (`loghold log ls`)",
+                Some(
+                    "records with printed ids are safe; repair the disk, and continue after the last record (`loghold log ls`)",
+                ),
             ),
-            Log::Trimmed { .. } | Log::BeyondEnd { .. } | Log::RolledBack { .. } => (Exit::NotFound, ""),
+            Log::Trimmed { .. } | Log::BeyondEnd { .. } | Log::RolledBack { .. } => (Exit::NotFound, None),
             Log::Io(error) => match error.kind() {
-                io::ErrorKind::NotFound => (Exit::NotFound, ""),
-                // The error itself says what helps.
-                io::ErrorKind::PermissionDenied if is_of_stranger(error) => (Exit::Error, ""),
+                io::ErrorKind::NotFound => (Exit::NotFound, None),
+                // This error's message already includes the remedy.
+                io::ErrorKind::PermissionDenied if is_of_stranger(error) => (Exit::Error, None),
                 io::ErrorKind::PermissionDenied => (
                     Exit::Error,
-                    "run as the user who owns the log; users who can read its files can read, check and copy it",
+                    Some(
+                        "run as the user who owns the log; users who can read its files can read, check and copy it",
+                    ),
                 ),
-                io::ErrorKind::ReadOnlyFilesystem => {
-                    (Exit::Error, "mount it writable; a log there can be read, checked and copied as it is")
-                }
-                _ => (Exit::Error, ""),
+                io::ErrorKind::ReadOnlyFilesystem => (
+                    Exit::Error,
+                    Some("mount it writable; a log there can be read, checked and copied as it is"),
+                ),
+                _ => (Exit::Error, None),
             },
             Log::BadParameters { .. }
             | Log::BadName { .. }
             | Log::TooLarge { .. }
-            | Log::Unsupported { .. } => (Exit::Usage, ""),
-            _ => (Exit::Error, ""),
+            | Log::Unsupported { .. } => (Exit::Usage, None),
+            _ => (Exit::Error, None),
         };
-        let failure = Failure::new(exit, message);
-        if hint.is_empty() { failure } else { failure.hint(hint) }
+        Failure { exit, message, hint: hint.map(str::to_owned) }
     }
 }
 

@@ -1,6 +1,4 @@
-//! Reads input that the user names: a whole file, or all of stdin.
-//!
-//! Input that is too long is refused before it fills the memory.
+//! Reads a whole input file, or all of stdin, with a size limit that is enforced before memory fills up.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -21,12 +19,13 @@ pub(crate) fn read_input(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     bytes.ok_or_else(|| Failure::usage(format!("{shown} is longer than {} MiB", bytes_max >> 20)))
 }
 
-/// Reads a text like [`read_input`], and converts it to UTF-8 if an editor has saved it in another way.
+/// Like [`read_input`], but strips a byte order mark and converts UTF-16 to UTF-8.
 pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     read_input(path, bytes_max).map(as_utf8)
 }
 
-/// Reads a file of keys or tokens. People type the secret itself in its place, so a name that may be one is not repeated.
+/// Reads a file of keys or tokens. Users sometimes pass the secret itself instead of a path, so the error omits a
+/// missing path that looks like a secret.
 pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     let name = path.to_string_lossy();
     let may_be_secret =
@@ -40,27 +39,28 @@ pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     })
 }
 
-/// Reads a file of a disk, up to `bytes_max` bytes. Returns `None` if it does not exist.
+/// Reads up to `bytes_max` bytes of a file. Returns `None` if the file does not exist.
 pub(crate) fn read_if_there(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    if_there(disk.open_file(path))?.map(|file| file.read_all(bytes_max as u64)).transpose()
+    let Some(file) = if_there(disk.open_file(path))? else { return Ok(None) };
+    file.read_all(bytes_max as u64).map(Some)
 }
 
-/// Removes the byte order mark that Windows and spreadsheets put before a text, and converts UTF-16 to UTF-8.
+/// Strips the byte order mark that Windows editors and spreadsheets write, and converts UTF-16 to UTF-8.
 pub(crate) fn as_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let units = |read: fn([u8; 2]) -> u16, rest: &[u8]| -> Option<String> {
+    let decode_utf16 = |read: fn([u8; 2]) -> u16, rest: &[u8]| -> Option<String> {
         let (pairs, []) = rest.as_chunks::<2>() else { return None };
         char::decode_utf16(pairs.iter().map(|pair| read(*pair))).collect::<Result<String, _>>().ok()
     };
     let text = match bytes.as_slice() {
         [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
-        [0xff, 0xfe, rest @ ..] => units(u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(u16::from_le_bytes, rest),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(u16::from_be_bytes, rest),
         _ => None,
     };
     text.map_or(bytes, String::into_bytes)
 }
 
-/// Returns the name of a path for messages.
+/// Returns a path for use in messages, with `stdin` for `-`.
 pub(crate) fn shown(path: &Path) -> String {
     if path.as_os_str() == "-" { "stdin".to_string() } else { path.display().to_string() }
 }
@@ -70,13 +70,13 @@ pub(crate) fn open(path: &Path) -> io::Result<std::fs::File> {
     std::fs::File::open(path)
 }
 
-/// Returns `None` if the file is longer than allowed. For a plain file, this is known before it is read.
+/// Reads a file, or returns `None` if it exceeds `bytes_max`. An oversized regular file is rejected without being read.
 fn read_file(file: std::fs::File, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
     if len > bytes_max { Ok(None) } else { read_bounded(file, bytes_max) }
 }
 
-/// Returns `None` if there are more bytes than allowed.
+/// Reads to the end, or returns `None` if the input exceeds `bytes_max`.
 fn read_bounded(reader: impl Read, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
@@ -97,7 +97,7 @@ mod tests {
         for saved in [text.as_bytes().to_vec(), marked, little, big] {
             assert_eq!(as_utf8(saved), text.as_bytes());
         }
-        // Bytes that only begin like UTF-16 stay as they are.
+        // Invalid UTF-16 after a byte order mark is returned unchanged.
         assert_eq!(as_utf8(vec![0xff, 0xfe, 0]), [0xff, 0xfe, 0]);
         assert_eq!(as_utf8(vec![0xff, 0xfe, 0, 0xd8]), [0xff, 0xfe, 0, 0xd8]);
     }

@@ -1,4 +1,4 @@
-//! What every part of the program needs of its process: exit codes, signals, threads and input.
+//! Process-level support for all commands and the server: exit codes, signals, runtimes and input.
 
 pub(crate) mod again;
 pub(crate) mod exit;

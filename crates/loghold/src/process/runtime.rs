@@ -8,10 +8,11 @@ use tokio::runtime::{Builder, Runtime};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{StopSignal, Until};
 
-/// More than there can be connections, so that requests which wait never keep a probe or an append from its thread.
+/// The size of tokio's blocking pool. It exceeds the connection limit, so that blocked requests can never starve a
+/// health probe or an append.
 const WAITING_THREADS_MAX: usize = 16 << 10;
 
-/// Returns a runtime with threads of its own, which work while the caller waits for something else.
+/// Builds a multi-threaded runtime, whose tasks keep running while the caller blocks on something else.
 pub(crate) fn runtime_with_threads(threads: usize, name: &str) -> Outcome<Runtime> {
     expect_handles(RUNTIME_HANDLES).map_err(|error| failed(&error))?;
     // Tokio panics if it cannot start a thread.
@@ -26,45 +27,45 @@ pub(crate) fn runtime_with_threads(threads: usize, name: &str) -> Outcome<Runtim
         .map_err(|error| failed(&error))
 }
 
-/// Returns a runtime for many connections, with a thread for each core.
+/// Builds the server's runtime, with one worker thread per core.
 pub(crate) fn server_runtime() -> Outcome<Runtime> {
     runtime_with_threads(thread::available_parallelism().map_or(2, usize::from), "endpoint")
 }
 
-/// Returns a runtime that runs only while the caller waits for it.
+/// Builds a current-thread runtime, whose tasks run only during `block_on`.
 pub(crate) fn runtime() -> Outcome<Runtime> {
     expect_handles(RUNTIME_HANDLES).map_err(|error| failed(&error))?;
     Builder::new_current_thread().enable_all().build().map_err(|error| failed(&error))
 }
 
-/// Runs `work` until it ends, a signal arrives, or `until` is over. Does not wait for requests that are still
-/// open then.
+/// Runs `work` until it finishes, a signal arrives, or `until` cancels it. Then shuts the runtime down without waiting
+/// for requests in flight.
 pub(crate) fn run_until_stopped(
     runtime: Runtime,
     until: Until,
     work: impl Future<Output = Outcome<Exit>>,
 ) -> Outcome<Exit> {
-    let ended = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let mut stop = StopSignal::listen_until(until)?;
         tokio::select! {
-            ended = work => ended,
+            result = work => result,
             exit = stop.received() => Ok(exit),
         }
     });
     runtime.shutdown_background();
-    ended
+    result
 }
 
-/// Runs work that may block on a thread of the runtime. `who` names it if it panics.
+/// Runs `work` on tokio's blocking pool. `name` identifies the work in the error if it panics.
 pub(crate) async fn in_thread<T: Send + 'static>(
-    who: &str,
+    name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Outcome<T> {
-    let ended = |error| Failure::new(Exit::Error, format!("{who} has ended: {error}"));
-    tokio::task::spawn_blocking(work).await.map_err(ended)
+    let join_error = |error| Failure::new(Exit::Error, format!("{name} has ended: {error}"));
+    tokio::task::spawn_blocking(work).await.map_err(join_error)
 }
 
-/// Starts a thread that nobody waits for.
+/// Spawns a detached thread.
 pub(crate) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome<()> {
     let thread = thread::Builder::new().name(name.to_owned()).spawn(work);
     thread.map(drop).map_err(|error| Failure::io("starting a thread", &error))

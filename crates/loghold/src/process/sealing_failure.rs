@@ -1,10 +1,10 @@
-//! The exit code and the hint for each error of sealing.
+//! Maps each error of the sealer to an exit code and a hint.
 
 use crate::process::exit::{Exit, Failure};
 use sealer::{Error, FIRST_CHUNK, Halt};
 
-/// Describes an error. It says "the store" instead of the plan's key, because not every command with a store
-/// has a plan.
+/// Formats a sealer error. An invalid store is reported as "the store" and not as a key of the plan, because some
+/// commands have a store but no plan.
 pub(crate) fn shown(error: &Error) -> String {
     match error {
         Error::Plan { key, what } if key == "store" => format!("the store: {what}"),
@@ -12,7 +12,7 @@ pub(crate) fn shown(error: &Error) -> String {
     }
 }
 
-/// Returns a hint for a first chunk that looks wrong.
+/// Returns the hint for a first chunk that was not sealed because its records do not match the plan.
 pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
     if doubt.contains("no JSON") {
         "nothing was sealed. Columns are made from JSON records: for CSV, append what this prints: duckdb -c \"COPY (FROM 'x.csv') TO \
@@ -25,42 +25,52 @@ pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let (exit, hint) = match &error {
-            Error::Plan { key, what } if key == FIRST_CHUNK => (Exit::Usage, first_chunk_hint(what)),
-            Error::Plan { .. } => (Exit::Usage, ""),
-            Error::Store { .. } => (Exit::SourceFails, ""),
-            Error::StoreRefused { .. } => (Exit::SourceFails, "try another with `loghold store check URL`"),
-            Error::Damaged { .. } => {
-                (Exit::Corrupt, "`loghold store check URL` names all that is wrong with a store")
+            Error::Plan { key, what } if key == FIRST_CHUNK => (Exit::Usage, Some(first_chunk_hint(what))),
+            Error::Plan { .. } => (Exit::Usage, None),
+            Error::Store { .. } => (Exit::SourceFails, None),
+            Error::StoreRefused { .. } => {
+                (Exit::SourceFails, Some("try another with `loghold store check URL`"))
             }
-            Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, ""),
+            Error::Damaged { .. } => {
+                (Exit::Corrupt, Some("`loghold store check URL` names all that is wrong with a store"))
+            }
+            Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, None),
             Error::Log(rtrans::Error::Locked { .. }) => (
                 Exit::Locked,
-                "a plan with finality \"mark\" or retain \"unsealed\" needs the log for itself",
+                Some("a plan with finality \"mark\" or retain \"unsealed\" needs the log for itself"),
             ),
-            Error::Log(rtrans::Error::NotALog { .. }) => (Exit::NotFound, ""),
-            Error::Log(rtrans::Error::DiskFull(_)) => (Exit::DiskFull, ""),
+            Error::Log(rtrans::Error::NotALog { .. }) => (Exit::NotFound, None),
+            Error::Log(rtrans::Error::DiskFull(_)) => (Exit::DiskFull, None),
             Error::Halted(Halt::StoreBehind { sealed: None, .. }) => (
                 Exit::Error,
-                "if the store had chunks, put it back from a backup. To seal this log into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+                Some(
+                    "if the store had chunks, put it back from a backup. To seal this log into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+                ),
             ),
             Error::Halted(Halt::StoreBehind { .. }) => (
                 Exit::Error,
-                "put the missing manifests back, or let `loghold store continue --force` seal their records again",
+                Some(
+                    "put the missing manifests back, or let `loghold store continue --force` seal their records again",
+                ),
             ),
             Error::Halted(Halt::LogDiffers { .. }) => (
                 Exit::Error,
-                "sealed chunks stay. Name the log that was sealed, or let this one go on: loghold store continue --plan PLAN --log DIR",
+                Some(
+                    "sealed chunks stay. Name the log that was sealed, or let this one go on: loghold store continue --plan PLAN --log DIR",
+                ),
             ),
-            Error::Halted(Halt::NumberFell { .. }) => {
-                (Exit::Error, "late = \"reject\" in the plan sets such records aside, and sealing continues")
-            }
+            Error::Halted(Halt::NumberFell { .. }) => (
+                Exit::Error,
+                Some("late = \"reject\" in the plan sets such records aside, and sealing continues"),
+            ),
             Error::Halted(_) => (
                 Exit::Error,
-                "sealed chunks stay; the same command continues when the log is repaired (`--why` shows the state)",
+                Some(
+                    "sealed chunks stay; the same command continues when the log is repaired (`--why` shows the state)",
+                ),
             ),
-            _ => (Exit::Error, ""),
+            _ => (Exit::Error, None),
         };
-        let failure = Failure::new(exit, shown(&error));
-        if hint.is_empty() { failure } else { failure.hint(hint) }
+        Failure { exit, message: shown(&error), hint: hint.map(str::to_owned) }
     }
 }

@@ -1,8 +1,8 @@
-//! Removes credentials from texts that are shown.
+//! Redacts credentials in messages, logs and reports.
 
 use std::borrow::Cow;
 
-/// Returns a word of a command line. URLs in it lose their credentials and queries.
+/// Strips the user info and the query string from each URL in a command-line argument.
 pub(crate) fn without_secrets(word: &str) -> String {
     let word = without_passwords(word);
     let mut parts = word.split("://");
@@ -15,7 +15,7 @@ pub(crate) fn without_secrets(word: &str) -> String {
     })
 }
 
-/// Returns a message in which the URLs have no passwords.
+/// Replaces the password of each URL in a message with `***`.
 pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
     if !message.contains('@') {
         return message.into();
@@ -24,10 +24,11 @@ pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
     let first = parts.next().unwrap_or_default().to_owned();
     let text = parts.fold(first, |text, part| {
         let word = part.split(char::is_whitespace).next().unwrap_or_default();
-        // A password that is not encoded may have a slash, so only what looks like a port ends the search for one.
+        // An unescaped password may contain a slash, so `a:b/c@d` counts as a host and a path only if `b` is a port
+        // number.
         let is_port = |text: &str| text.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
         match word.rsplit_once('@').and_then(|(user, _)| Some((user.len(), user.split_once(':')?))) {
-            // Advice shows this pair as an example.
+            // Hints use `user:password` as a placeholder, which must stay readable.
             Some((_, ("user", "password"))) => format!("{text}://{part}"),
             Some((len, (user, password))) if !user.contains(['/', '[']) && !is_port(password) => {
                 format!("{text}://{user}:***{}", part.split_at(len).1)
@@ -39,16 +40,21 @@ pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
     text.split_inclusive(ends_word).map(without_password_of_mistyped_url).collect::<String>().into()
 }
 
-/// Hides the password in a word such as `ann:secret@host` or `http:/ann:secret@host`.
+/// Redacts the password in a malformed URL such as `ann:secret@host` or `http:/ann:secret@host`.
 fn without_password_of_mistyped_url(word: &str) -> Cow<'_, str> {
-    let hidden = word.rsplit_once('@').filter(|_| !word.contains("://")).and_then(|(before, host)| {
+    if !word.contains("://")
+        && let Some((before, host)) = word.rsplit_once('@')
+    {
         let start = before.find(":/").map_or(0, |at| at + 2);
-        let (scheme, pair) = before.split_at(start);
-        let (user, _) =
-            pair.split_once(':').filter(|(user, _)| !user.is_empty() && !user.contains(['/', '[']))?;
-        Some(format!("{scheme}{user}:***@{host}"))
-    });
-    hidden.map_or(word.into(), Cow::Owned)
+        let (scheme, user_info) = before.split_at(start);
+        if let Some((user, _)) = user_info.split_once(':')
+            && !user.is_empty()
+            && !user.contains(['/', '['])
+        {
+            return format!("{scheme}{user}:***@{host}").into();
+        }
+    }
+    word.into()
 }
 
 #[cfg(test)]

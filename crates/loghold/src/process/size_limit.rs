@@ -1,21 +1,22 @@
-//! Explains failures that come from the limit on the size of files, `ulimit -f`.
+//! Adds a hint to errors caused by the file size limit, `ulimit -f`.
 
 use quantity::show_bytes;
 use rustix::io::Errno;
 
 use crate::process::exit::Failure;
 
-/// Returns the failure with the limit as its hint, if it is about a file that is too large. Such an error may
-/// come through any crate, and often as text, so the system's words for it are looked for.
-pub(crate) fn explained(failure: Failure) -> Failure {
-    let words = Errno::FBIG.to_string();
-    let is_too_large = failure.hint.iter().chain([&failure.message]).any(|text| text.contains(&words));
-    match host::file_bytes_max().filter(|_| is_too_large) {
-        Some(bytes) => failure.hint(format!(
+/// Sets a hint with the file size limit if the error is `EFBIG`. That error can come through any crate, often as a
+/// string, so it is recognized by the system's message for it.
+pub(crate) fn explained(error: Failure) -> Failure {
+    let efbig = Errno::FBIG.to_string();
+    let is_too_large =
+        error.message.contains(&efbig) || error.hint.as_ref().is_some_and(|hint| hint.contains(&efbig));
+    match host::file_bytes_max() {
+        Some(bytes) if is_too_large => error.hint(format!(
             "this process may not write files of more than {}: raise the limit with `ulimit -f`, or with \
              LimitFSIZE in a unit of systemd",
             show_bytes(bytes)
         )),
-        None => failure,
+        _ => error,
     }
 }

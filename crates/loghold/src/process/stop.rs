@@ -1,8 +1,7 @@
-//! `Stop`: tells commands with threads of their own to end, on ^C, on SIGTERM, or when nobody reads their
-//! output any more.
+//! Graceful shutdown for blocking, thread-based commands: on Ctrl-C, on SIGTERM, or when stdout is closed.
 //!
-//! After the first signal, a command ends by itself, in a consistent state. The second signal ends the
-//! process.
+//! After the first signal, the command stops by itself in a consistent state. A second signal exits the process
+//! immediately.
 
 use std::future::pending;
 use std::io;
@@ -18,60 +17,60 @@ use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::{runtime, start_thread};
 use crate::process::stop_signal::{StopSignal, Until};
 
-/// Whether a signal has arrived. Cloning is cheap, and all clones know it.
+/// A shared flag that is set when the command should stop. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Stop {
     exit: Arc<OnceLock<Exit>>,
-    /// The runtime that listens. It ends with the first signal.
+    /// The runtime that listens for signals. It is shut down at the first signal.
     listening: Handle,
 }
 
 impl Stop {
-    /// Listens from now on, and calls `act` when a signal arrives.
-    pub(crate) fn listen(act: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
-        Stop::listen_to(pending(), Until::default(), act)
+    /// Starts listening for signals on a background thread, which calls `on_stop` at the first one.
+    pub(crate) fn listen(on_stop: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
+        Stop::listen_to(pending(), Until::default(), on_stop)
     }
 
-    /// Like [`Stop::listen`], but also stops when nobody reads stdout any more. This is for commands that
-    /// only print what arrives. Otherwise they would notice it only when they print, and `tail -f | head`
-    /// would run until the next record.
-    pub(crate) fn listen_beside_reader(act: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
-        let (gone, heard) = oneshot::channel();
-        start_thread("reader", || wait_until_unread(gone))?;
-        let unread = async {
-            if heard.await.is_err() {
+    /// Like [`Stop::listen`], but also stops when the reader of stdout exits. A command that follows a log would
+    /// otherwise notice that only at its next write, and `tail -f | head` would hang until the next record.
+    pub(crate) fn listen_beside_reader(on_stop: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
+        let (closed_sender, closed_receiver) = oneshot::channel();
+        start_thread("reader", || wait_until_unread(closed_sender))?;
+        let stdout_closed = async {
+            if closed_receiver.await.is_err() {
                 pending::<()>().await;
             }
         };
-        Stop::listen_to(unread, Until::default(), act)
+        Stop::listen_to(stdout_closed, Until::default(), on_stop)
     }
 
     fn listen_to(
-        unread: impl Future<Output = ()> + Send + 'static,
+        stdout_closed: impl Future<Output = ()> + Send + 'static,
         until: Until,
-        act: impl FnOnce(Exit) + Send + 'static,
+        on_stop: impl FnOnce(Exit) + Send + 'static,
     ) -> Outcome<Stop> {
-        let has_process = until.is_never();
+        let is_standalone = until.is_never();
         let listening = runtime()?;
         let mut signals = listening.block_on(async { StopSignal::listen_until(until) })?;
         let stop = Stop { exit: Arc::default(), listening: listening.handle().clone() };
-        let told = Arc::clone(&stop.exit);
+        let shared_exit = Arc::clone(&stop.exit);
         let wait = move || {
             let exit = listening.block_on(async {
                 tokio::select! {
                     biased;
                     exit = signals.received() => exit,
-                    () = unread => Exit::PipeClosed,
+                    () = stdout_closed => Exit::PipeClosed,
                 }
             });
-            // Only this thread sets the exit code, and only once. It does so before it ends the runtime, and with
-            // it the questions of `exit_by_now`: `act` may wait for the thread that asks.
-            let _is_first = told.set(exit);
+            // Only this thread sets the exit code, and only once. The order matters: dropping the runtime wakes the
+            // callers of `exit_by_now`, which must find the code set, and `on_stop` comes last because it may wait for
+            // such a caller.
+            let _is_first = shared_exit.set(exit);
             drop(listening);
-            act(exit);
-            if has_process && let Ok(listening) = runtime() {
-                let again = listening.block_on(signals.received());
-                std::process::exit(again as i32);
+            on_stop(exit);
+            if is_standalone && let Ok(listening) = runtime() {
+                let second_exit = listening.block_on(signals.received());
+                std::process::exit(second_exit as i32);
             }
         };
         start_thread("signals", wait)?;
@@ -83,23 +82,23 @@ impl Stop {
         self.exit.get().copied()
     }
 
-    /// Like [`Stop::exit`], but first waits until a signal that has already arrived is noticed.
+    /// Like [`Stop::exit`], but first lets the listener process any signal that has already been delivered.
     pub(crate) fn exit_by_now(&self) -> Option<Exit> {
-        // The runtime looks for signals before it continues a task that has yielded. If there is one, the task
-        // ends with the runtime.
-        let looked = self.listening.spawn(yield_now());
-        drop(self.listening.block_on(looked));
+        // Tokio polls for signals before it resumes a task that has yielded. If a signal is pending, the task is
+        // cancelled when the runtime shuts down.
+        let barrier = self.listening.spawn(yield_now());
+        drop(self.listening.block_on(barrier));
         self.exit()
     }
 }
 
-/// Waits until the other end of stdout is closed. If stdout is a file, that never happens.
-fn wait_until_unread(gone: oneshot::Sender<()>) {
+/// Blocks until the reader of stdout has closed it, and then notifies `closed`. Never returns if stdout is a file.
+fn wait_until_unread(closed: oneshot::Sender<()>) {
     let stdout = io::stdout();
     let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
     while let Err(Errno::INTR) = poll(&mut watched, None) {}
     if watched.iter().any(|stdout| stdout.revents().intersects(PollFlags::ERR | PollFlags::HUP)) {
-        let _is_heard = gone.send(());
+        let _is_received = closed.send(());
     }
 }
 

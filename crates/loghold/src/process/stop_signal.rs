@@ -1,6 +1,4 @@
-//! `StopSignal`: waits for ^C or SIGTERM.
-//!
-//! The code that waits for it can then end by itself, and keep what it has.
+//! Async waiting for Ctrl-C, SIGTERM or cancellation, so that a command can shut down gracefully.
 
 use std::future::pending;
 use std::io;
@@ -12,17 +10,17 @@ use tokio::sync::watch;
 
 use crate::process::exit::{Exit, Failure, Outcome};
 
-/// Ends a command inside `serve` without a signal, when one of these senders is dropped. A command in a
-/// process of its own has none.
+/// A cancellation token for a command that runs inside `serve`. It fires when the sender of any of its channels is
+/// dropped. The default token, for a standalone command, never fires.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Until(Vec<watch::Receiver<()>>);
 
 impl Until {
-    pub(crate) fn gone(senders: impl Into<Vec<watch::Receiver<()>>>) -> Until {
-        Until(senders.into())
+    pub(crate) fn gone(receivers: impl Into<Vec<watch::Receiver<()>>>) -> Until {
+        Until(receivers.into())
     }
 
-    /// Returns whether the command has a process of its own.
+    /// Returns whether the token can never fire, which means that the command runs in its own process.
     pub(crate) fn is_never(&self) -> bool {
         self.0.is_empty()
     }
@@ -31,17 +29,18 @@ impl Until {
         if self.0.is_empty() {
             return pending().await;
         }
-        let ends = self.0.iter_mut().map(|end| Box::pin(async { while end.changed().await.is_ok() {} }));
-        select_all(ends).await;
+        let closures =
+            self.0.iter_mut().map(|receiver| Box::pin(async { while receiver.changed().await.is_ok() {} }));
+        select_all(closures).await;
     }
 }
 
-/// Listens for some kinds of signals from the moment it is created.
+/// Listens for a set of Unix signals, from the moment it is created.
 #[derive(Debug)]
 pub(crate) struct Signals(Vec<(Kind, Signal)>);
 
 impl Signals {
-    /// Needs a tokio runtime around it.
+    /// Installs the signal handlers. Must be called within a tokio runtime.
     pub(crate) fn listen(kinds: &[Kind]) -> Outcome<Signals> {
         let listen = |kind: &Kind| Ok((*kind, signal(SignalKind::from_raw(kind.as_raw()))?));
         let signals = kinds.iter().map(listen).collect::<io::Result<_>>();
@@ -62,17 +61,17 @@ impl Signals {
     }
 }
 
-/// Returns whether a signal usually comes from a terminal.
+/// Returns whether a signal usually comes from the keyboard: SIGINT or SIGQUIT.
 pub(crate) fn is_of_terminals(kind: Kind) -> bool {
     kind == Kind::INT || kind == Kind::QUIT
 }
 
-/// Returns how this process ends after a signal.
+/// Returns the exit code of a process that stops because of this signal.
 pub(crate) fn exit_of(kind: Kind) -> Exit {
     if is_of_terminals(kind) { Exit::Interrupted } else { Exit::Terminated }
 }
 
-/// Listens for ^C and SIGTERM from the moment it is created.
+/// Listens for Ctrl-C and SIGTERM, from the moment it is created.
 #[derive(Debug)]
 pub(crate) struct StopSignal {
     signals: Signals,
@@ -80,12 +79,12 @@ pub(crate) struct StopSignal {
 }
 
 impl StopSignal {
-    /// Needs a tokio runtime around it.
+    /// Installs the signal handlers. Must be called within a tokio runtime.
     pub(crate) fn listen() -> Outcome<StopSignal> {
         StopSignal::listen_until(Until::default())
     }
 
-    /// Like [`StopSignal::listen`], and also ends when `until` does.
+    /// Like [`StopSignal::listen`], but also treats cancellation by `until` as a SIGTERM.
     pub(crate) fn listen_until(until: Until) -> Outcome<StopSignal> {
         Ok(StopSignal { signals: Signals::listen(&[Kind::INT, Kind::TERM])?, until })
     }
@@ -99,7 +98,7 @@ impl StopSignal {
     }
 }
 
-/// Waits until the sender is dropped.
+/// Waits until the sender of a watch channel is dropped, which signals shutdown.
 pub(crate) async fn end_of(mut running: watch::Receiver<()>) {
     while running.changed().await.is_ok() {}
 }

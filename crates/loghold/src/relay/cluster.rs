@@ -1,4 +1,7 @@
-//! `Cluster`: the servers and the stream, and the checks that an acknowledged record is safe there.
+//! The connection to the NATS servers and their JetStream stream, with the checks that acknowledged records are durable
+//! there.
+//!
+//! A *timeline* identifies the records that one writer appends between two rollbacks, like a leader epoch in Kafka.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,37 +22,37 @@ use tokio::time::timeout;
 use crate::relay::error::Error;
 use crate::terminal::notes::Notes;
 
-/// Earlier servers can lose acknowledged records.
+/// The oldest supported NATS server. Earlier versions can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];
 
-/// An entry in the stream's metadata: a machine has taken the stream over, with this timeline.
+/// The key in the stream's metadata that records a failover. Its value is the timeline of the new primary.
 pub(crate) const TAKEN_OVER: &str = "loghold-taken-over";
 
-/// How many records may wait for an acknowledgement.
+/// The maximum number of unacknowledged records in flight.
 pub(crate) const WINDOW: usize = 1024;
 
-/// How long to wait for the servers. Their leader may have died, so it is better to ask again soon. All
-/// records that are under way have to be stored within this time.
+/// The timeouts for requests and for acknowledgements. They are short, so that a retry soon finds the new leader if the
+/// old one has died. All records in flight must be stored within the acknowledgement timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 const ACK_MAX: Duration = Duration::from_secs(3);
 const PING_EVERY: Duration = Duration::from_secs(2);
 
-/// A number that no stream reaches. The refusal of it says where the stream ends.
+/// A sequence number that no stream reaches. A publish that expects it is rejected with the stream's actual last
+/// sequence.
 const NO_SEQUENCE: u64 = 1 << 62;
 const BARRIERS_MAX: usize = 100;
 
-/// The servers and the stream that keep a log.
+/// The configuration of the NATS cluster and of the stream that replicates a log.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
-    /// The addresses of the servers, such as `nats://one.example:4222`. A server that answers names the
-    /// others.
+    /// The seed servers, such as `nats://one.example:4222`. The other servers are discovered from them.
     pub(crate) servers: Vec<String>,
     /// The name of the stream, which is created if it is missing.
     pub(crate) stream: String,
-    /// How many servers keep each record of a new stream.
+    /// The replication factor of a newly created stream.
     pub(crate) replicas: usize,
-    /// The monitoring addresses of the servers, such as `one.example:8222`. They show whether a server syncs
-    /// before it answers.
+    /// The monitoring addresses of the servers, such as `one.example:8222`, used to check that each server fsyncs
+    /// before it acknowledges.
     pub(crate) monitors: Vec<String>,
     /// A file with credentials, as `nsc` writes it.
     pub(crate) credentials: Option<PathBuf>,
@@ -64,12 +67,12 @@ impl Cluster {
         self.notes.say(&format!("connected; the stream {end}"));
     }
 
-    pub(crate) fn say_it_waits(&self, why: &str) {
-        self.notes.say(&format!("waits, and tries again: {why}"));
+    pub(crate) fn say_it_waits(&self, reason: &str) {
+        self.notes.say(&format!("waits, and tries again: {reason}"));
     }
 
-    /// Returns the subject for the messages of a timeline. The stream accepts one timeline at a time, so
-    /// changing it shuts out all other senders.
+    /// Returns the NATS subject of a timeline. The stream accepts only one subject at a time, so changing it fences all
+    /// other senders.
     pub(crate) fn subject(&self, timeline: u64) -> String {
         match timeline {
             0 => format!("loghold.{}", self.stream),
@@ -77,50 +80,50 @@ impl Cluster {
         }
     }
 
-    /// Returns the timeline in a subject. 0 for subjects of earlier versions, and for records from before
-    /// timelines were kept.
+    /// Parses the timeline in a subject. Returns 0 for the subjects of earlier versions, and for records that predate
+    /// timelines.
     pub(crate) fn timeline_of(&self, subject: &str) -> u64 {
         let timeline = subject.strip_prefix(&self.subject(0)).and_then(|rest| rest.strip_prefix('.'));
         timeline.and_then(|timeline| timeline.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns the last record that the stream and the log both have. All records up to there are the same,
+    /// Returns the id of the last record that the stream and the log have in common. The common records form a prefix,
     /// so a binary search finds it.
     pub(crate) async fn shared(&self, stream: &Stream, log: &Reader) -> Result<u64, Error> {
         let state = stream.get_info().await.map_err(passing)?.state;
         let end = (log.next_id().get() - 1).min(state.last_sequence);
-        let (mut shared, mut other) = (state.first_sequence.saturating_sub(1), end + 1);
-        while shared + 1 < other {
-            let middle = shared.midpoint(other);
-            let there = stream.get_raw_message(middle).await.map_err(passing)?;
+        let (mut common, mut diverged) = (state.first_sequence.saturating_sub(1), end + 1);
+        while common + 1 < diverged {
+            let middle = common.midpoint(diverged);
+            let remote = stream.get_raw_message(middle).await.map_err(passing)?;
             let Some(id) = TransId::new(middle) else { return Ok(0) };
-            let is_ours = match self.timeline_of(&there.subject) {
-                // The message does not name its timeline.
-                0 => log.read(id)?.is_some_and(|ours| ours.bytes == there.payload),
+            let is_same = match self.timeline_of(&remote.subject) {
+                // The message has no timeline, so only its payload can be compared.
+                0 => log.read(id)?.is_some_and(|local| local.bytes == remote.payload),
                 timeline => log.look(Place::new(id, timeline))? == Likeness::Same,
             };
-            *(if is_ours { &mut shared } else { &mut other }) = middle;
+            *(if is_same { &mut common } else { &mut diverged }) = middle;
         }
-        Ok(shared)
+        Ok(common)
     }
 
-    /// Returns the timeline that a stream accepts now.
+    /// Returns the timeline that the stream currently accepts.
     pub(crate) fn taken_by(&self, config: &Config) -> u64 {
         config.subjects.first().map_or(0, |subject| self.timeline_of(subject))
     }
 
-    /// Makes the stream accept records of this timeline only, and returns its last record at that moment.
-    /// Messages that other senders have under way are either before it, or refused.
+    /// Fences other senders by making the stream accept only this timeline, and returns the stream's last sequence at
+    /// that moment. Messages that other senders have in flight are either stored up to that sequence, or rejected.
     pub(crate) async fn begin(
         &self,
         context: &Context,
         timeline: u64,
-        mark: Option<(&str, String)>,
+        metadata: Option<(&str, String)>,
     ) -> Result<u64, Error> {
         let mut config =
             context.get_stream(&self.stream).await.map_err(passing)?.cached_info().config.clone();
         config.subjects = vec![self.subject(timeline)];
-        config.metadata.extend(mark.map(|(name, value)| (name.to_owned(), value)));
+        config.metadata.extend(metadata.map(|(name, value)| (name.to_owned(), value)));
         context.update_stream(&config).await.map_err(|error| of_stream(&error))?;
         let barrier = || PublishMessage::build().payload("".into()).expected_last_sequence(NO_SEQUENCE);
         for _ in 0..BARRIERS_MAX {
@@ -143,7 +146,7 @@ impl Cluster {
         Err(passing("the servers take no records of this timeline yet"))
     }
 
-    /// Connects, and refuses servers that could lose an acknowledged record.
+    /// Connects to the cluster, and rejects servers that could lose an acknowledged record.
     pub(crate) async fn connect(&self) -> Result<Context, Error> {
         let mut options =
             ConnectOptions::new().name("loghold").ping_interval(PING_EVERY).reconnect_delay_callback(
@@ -175,24 +178,24 @@ impl Cluster {
         let version = client.server_info().version;
         if numbers(&version) < VERSION_MIN.to_vec() {
             let [major, minor, patch] = VERSION_MIN;
-            let what = format!(
+            let message = format!(
                 "a server has version {version}, and earlier ones than {major}.{minor}.{patch} can lose acknowledged records: upgrade it"
             );
-            return Err(Error::Unsafe(what));
+            return Err(Error::Unsafe(message));
         }
-        let mut unseen = Vec::new();
+        let mut unreachable = Vec::new();
         for monitor in &self.monitors {
             match expect_syncs(monitor).await {
-                // One of them may be away for long while the others continue.
-                Err(Error::Passing(why)) => unseen.push(why),
-                seen => seen?,
+                // One server may be down for a long time while the others continue.
+                Err(Error::Passing(reason)) => unreachable.push(reason),
+                result => result?,
             }
         }
-        if let Some(why) = unseen.first().filter(|_| unseen.len() == self.monitors.len()) {
-            return Err(passing(why));
+        if let Some(reason) = unreachable.first().filter(|_| unreachable.len() == self.monitors.len()) {
+            return Err(passing(reason));
         }
-        for why in unseen {
-            self.notes.say(&format!("{why}: it is not known whether this server syncs before it answers"));
+        for reason in unreachable {
+            self.notes.say(&format!("{reason}: it is not known whether this server syncs before it answers"));
         }
         if self.monitors.is_empty() {
             self.notes.say("it is not known whether the servers sync before they answer: name their monitoring addresses with --monitor");
@@ -204,7 +207,8 @@ impl Cluster {
         Ok(context.build(client))
     }
 
-    /// Returns the stream. If it has to be created, it begins with the record `first`.
+    /// Returns the stream, after checking its configuration. With `first`, creates a missing stream so that it begins
+    /// at that record.
     pub(crate) async fn stream(&self, context: &Context, first: Option<Place>) -> Result<Stream, Error> {
         let Some(first) = first else {
             let stream = context.get_stream(&self.stream).await.map_err(passing)?;
@@ -217,7 +221,7 @@ impl Cluster {
             subjects: vec![self.subject(timeline)],
             storage: StorageType::File,
             num_replicas: self.replicas,
-            // A full stream refuses new records, instead of forgetting old ones.
+            // A full stream must reject new records instead of discarding old ones.
             discard: DiscardPolicy::New,
             deny_delete: true,
             first_sequence: (first > 1).then_some(first),
@@ -229,91 +233,95 @@ impl Cluster {
     }
 }
 
-/// Refuses a stream that could lose acknowledged records. It needs all of these properties.
-fn expect_safe(found: &Config, replicas: usize) -> Result<(), Error> {
-    let is_usual = found.persist_mode.is_none_or(|mode| mode == PersistenceMode::Default);
+/// Rejects a stream whose configuration could lose acknowledged records, and lists all settings to change.
+fn expect_safe(config: &Config, replicas: usize) -> Result<(), Error> {
+    let is_default_persistence = config.persist_mode.is_none_or(|mode| mode == PersistenceMode::Default);
     let more_replicas = format!("`num_replicas` to {replicas}, or name fewer with --replicas");
-    let needed = [
-        (found.storage == StorageType::File, "`storage` to file"),
-        (found.retention == RetentionPolicy::Limits, "`retention` to limits"),
-        (found.discard == DiscardPolicy::New, "`discard` to new"),
-        (found.max_age.is_zero(), "`max_age` to 0"),
-        (found.max_messages_per_subject <= 0, "`max_msgs_per_subject` to -1"),
-        (found.deny_delete, "`deny_delete`"),
-        (!found.no_ack, "`no_ack` to false"),
-        (is_usual, "`persist_mode` to default"),
-        (found.num_replicas >= replicas, &more_replicas),
-        (found.mirror.is_none() && found.sources.is_none(), "no mirror and no sources"),
+    let requirements = [
+        (config.storage == StorageType::File, "`storage` to file"),
+        (config.retention == RetentionPolicy::Limits, "`retention` to limits"),
+        (config.discard == DiscardPolicy::New, "`discard` to new"),
+        (config.max_age.is_zero(), "`max_age` to 0"),
+        (config.max_messages_per_subject <= 0, "`max_msgs_per_subject` to -1"),
+        (config.deny_delete, "`deny_delete`"),
+        (!config.no_ack, "`no_ack` to false"),
+        (is_default_persistence, "`persist_mode` to default"),
+        (config.num_replicas >= replicas, &more_replicas),
+        (config.mirror.is_none() && config.sources.is_none(), "no mirror and no sources"),
     ];
-    let wrong: Vec<&str> = needed.into_iter().filter(|(is_so, _)| !is_so).map(|(_, what)| what).collect();
-    if wrong.is_empty() {
+    let violations: Vec<&str> =
+        requirements.into_iter().filter(|(is_met, _)| !is_met).map(|(_, message)| message).collect();
+    if violations.is_empty() {
         return Ok(());
     }
-    let what = format!(
+    let message = format!(
         "the stream {} could lose records that it has acknowledged: set {}",
-        found.name,
-        wrong.join(", ")
+        config.name,
+        violations.join(", ")
     );
-    Err(Error::Unsafe(what))
+    Err(Error::Unsafe(message))
 }
 
-/// Refusals that are repeated until somebody changes something. Others are temporary, as when a server is
-/// away.
+/// JetStream errors that persist until the configuration is changed. All others are treated as transient, such as those
+/// of an unreachable server.
 const LASTING: [ErrorCode; 3] = [
     ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED,
     ErrorCode::STREAM_INVALID_CONFIG,
     ErrorCode::STREAM_SUBJECT_OVERLAP,
 ];
 
-/// Returns why a stream could not be created or changed.
+/// Classifies an error from creating or updating the stream as permanent or transient.
 fn of_stream(error: &CreateStreamError) -> Error {
     match error.kind() {
-        CreateStreamErrorKind::JetStream(refusal) if LASTING.contains(&refusal.error_code()) => {
-            let is_alone = refusal.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED;
-            let hint = if is_alone { ": a single server takes --replicas 1" } else { "" };
-            Error::Unsafe(format!("the servers refuse the stream: {refusal}{hint}"))
+        CreateStreamErrorKind::JetStream(rejection) if LASTING.contains(&rejection.error_code()) => {
+            let is_single_server = rejection.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED;
+            let hint = if is_single_server { ": a single server takes --replicas 1" } else { "" };
+            Error::Unsafe(format!("the servers refuse the stream: {rejection}{hint}"))
         }
         _ => passing(error),
     }
 }
 
-/// Returns a temporary error.
+/// Wraps an error as transient, so that the caller retries.
 pub(crate) fn passing(error: impl std::fmt::Display) -> Error {
     Error::Passing(error.to_string())
 }
 
-/// Returns the numbers of a version, without anything after a hyphen.
+/// Parses the numeric components of a version, and ignores a pre-release suffix.
 fn numbers(version: &str) -> Vec<u64> {
     let plain = version.split('-').next().unwrap_or_default();
     plain.split('.').map(|number| number.parse().unwrap_or_default()).collect()
 }
 
-/// Checks in the settings of a server that it syncs before it answers.
+/// Checks through a server's monitoring endpoint that it fsyncs before it acknowledges (`sync_always`).
 async fn expect_syncs(monitor: &str) -> Result<(), Error> {
     let address = monitor.trim().trim_start_matches("http://").trim_end_matches('/');
-    let asked = async {
+    let exchange = async {
         let mut connection = TcpStream::connect(address).await?;
         let request = format!("GET /jsz?config=true HTTP/1.0\r\nHost: {address}\r\n\r\n");
         connection.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        connection.take(1 << 20).read_to_string(&mut answer).await?;
-        Ok::<String, std::io::Error>(answer)
+        let mut response = String::new();
+        connection.take(1 << 20).read_to_string(&mut response).await?;
+        Ok::<String, std::io::Error>(response)
     };
-    let answer =
-        timeout(ANSWER_MAX, asked).await.map_err(|_| Error::Passing(format!("{address} does not answer")))?;
-    let answer = answer.map_err(|error| Error::Passing(format!("{address}: {error}")))?;
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
-    let told: Value = serde_json::from_str(body).map_err(|_| {
+    let response = timeout(ANSWER_MAX, exchange)
+        .await
+        .map_err(|_| Error::Passing(format!("{address} does not answer")))?;
+    let response = response.map_err(|error| Error::Passing(format!("{address}: {error}")))?;
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
+    let status: Value = serde_json::from_str(body).map_err(|_| {
         Error::Unsafe(format!("{address} is no monitoring address of a server with JetStream"))
     })?;
-    if told.pointer("/config/sync_always") == Some(&Value::Bool(true)) {
+    if status.pointer("/config/sync_always") == Some(&Value::Bool(true)) {
         return Ok(());
     }
-    if told.pointer("/disabled") == Some(&Value::Bool(true)) {
+    if status.pointer("/disabled") == Some(&Value::Bool(true)) {
         return Err(Error::Passing(format!("JetStream is off at {address}, as when its disk is full")));
     }
-    let what = "answers before it syncs, so that a power cut takes acknowledged records";
-    Err(Error::Unsafe(format!("the server at {address} {what}: set `jetstream {{ sync_interval: always }}`")))
+    let problem = "answers before it syncs, so that a power cut takes acknowledged records";
+    Err(Error::Unsafe(format!(
+        "the server at {address} {problem}: set `jetstream {{ sync_interval: always }}`"
+    )))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A record as a message: its bytes are unchanged, and headers have its type and a checksum.
+//! The NATS message format of a record: the payload is unchanged, and headers carry the type and a checksum.
 
 use async_nats::HeaderMap;
 use rtrans::TypeNo;
@@ -7,17 +7,17 @@ const TYPE: &str = "Loghold-Type";
 const CRC: &str = "Loghold-Crc32";
 const AFTER: &str = "Loghold-After";
 
-/// Adds the timeline of the previous record to the first record of a timeline.
+/// Adds the header that links the first record of a timeline to the previous record's timeline.
 pub(crate) fn follow(headers: &mut HeaderMap, timeline: u64) {
     headers.insert(AFTER, timeline.to_string());
 }
 
-/// Returns the timeline that [`follow`] added.
+/// Reads the header that [`follow`] adds.
 pub(crate) fn followed(headers: Option<&HeaderMap>) -> Option<u64> {
     headers?.get(AFTER)?.as_str().parse().ok()
 }
 
-/// Returns the headers of a record. Type 0 is the usual one, and is left out.
+/// Builds the headers of a record. The type header is omitted for the default type, 0.
 pub(crate) fn headers(id: u64, type_no: TypeNo, bytes: &[u8]) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(CRC, format!("{:08x}", checksum(id, type_no, bytes)));
@@ -27,16 +27,16 @@ pub(crate) fn headers(id: u64, type_no: TypeNo, bytes: &[u8]) -> HeaderMap {
     headers
 }
 
-/// Returns the type of the record in a message, if the message arrived unchanged.
+/// Verifies the checksum of a message, and returns the type of its record.
 pub(crate) fn read(id: u64, headers: Option<&HeaderMap>, bytes: &[u8]) -> Result<TypeNo, String> {
     let text =
         |name: &str| headers.and_then(|headers| headers.get(name)).map(|value| value.as_str().to_owned());
     let type_no =
         text(TYPE).map_or(Ok(0), |text| text.parse()).map_err(|_| "its type is no number".to_owned())?;
-    let said = text(CRC).and_then(|text| u32::from_str_radix(&text, 16).ok());
-    match said {
+    let expected = text(CRC).and_then(|text| u32::from_str_radix(&text, 16).ok());
+    match expected {
         None => Err("it has no checksum, and was sent by another program".to_owned()),
-        Some(said) if said == checksum(id, TypeNo(type_no), bytes) => Ok(TypeNo(type_no)),
+        Some(expected) if expected == checksum(id, TypeNo(type_no), bytes) => Ok(TypeNo(type_no)),
         Some(_) => Err("its bytes do not fit their checksum".to_owned()),
     }
 }

@@ -1,16 +1,16 @@
-//! Copies a log to other machines. Its records are sent to a stream of NATS JetStream, which keeps them on
-//! several servers. From there they get into a log on each machine that wants them. A record has the same id
-//! everywhere.
+//! Replicates a single log to other machines through NATS JetStream. A relay publishes the records to a JetStream
+//! stream, which keeps them on several servers. A replica copies that stream into a log on another machine. A record
+//! has the same id everywhere.
 //!
-//! | Where | What |
+//! | Type | Role |
 //! |---|---|
-//! | [`Cluster`] | the servers and the stream, and the checks that records are safe there |
-//! | [`Relay`] | sends the records of a log to the stream, in order and each once |
-//! | [`Replica`] | keeps another log equal to the stream |
-//! | [`Error`] | why they ended |
+//! | [`Cluster`] | connects to the servers and the stream, and checks their durability settings |
+//! | [`Relay`] | publishes the records of a log, in order and exactly once |
+//! | [`Replica`] | keeps a follower log identical to the stream |
+//! | [`Error`] | the errors of all three |
 //!
-//! A program that appends only waits for its own disk, and never for an election. The relay is a consumer of
-//! the log, and its position says which records the servers have.
+//! Replication is asynchronous: an append waits only for the local disk, and never for a leader election. The relay is
+//! a consumer of the log, and its committed position says which records the servers have.
 
 mod cluster;
 mod error;
@@ -25,6 +25,6 @@ pub(crate) use sender::Relay;
 
 use std::time::Duration;
 
-/// The shortest and the longest pause after a temporary failure. It gets longer with each attempt.
+/// The limits of the exponential backoff after a transient error.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);

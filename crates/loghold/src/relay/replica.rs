@@ -1,4 +1,4 @@
-//! `Replica`: a log that is kept equal to a stream.
+//! Copies a JetStream stream into a follower log, and promotes that log in a failover.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::relay::cluster::{Cluster, TAKEN_OVER, passing};
 use crate::relay::error::Error;
 use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
-/// The highest number of records that are appended with one sync.
+/// The maximum number of records appended with one fsync.
 const BATCH: usize = 1024;
 
-/// After this time without a record, the servers are asked whether they have more.
+/// After this long without a record, the replica checks whether the stream has records that were not delivered.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// Keeps a log equal to a stream. No other program may write to this log.
+/// Keeps a follower log identical to a JetStream stream. No other program may write to the log.
 #[derive(Debug)]
 pub(crate) struct Replica {
     /// Opened with [`Log::open_follower`].
@@ -29,31 +29,31 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Appends the records of the stream, and then each new one. Only ends with an error.
+    /// Appends the stream's existing records, and then follows it. Returns only on an error.
     ///
     /// # Errors
-    /// Those that are not temporary.
+    /// Any permanent error. Transient errors are retried.
     pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
         loop {
-            // The stream has no last record, so this only returns errors.
+            // The stream never reaches this sequence, so the call returns only on an error.
             self.receive_up_to(u64::MAX).await?;
         }
     }
 
-    /// Makes this log the one that others follow, and returns the last record that it took over. From then
-    /// on, the machine that had the stream before cannot add records to it. That machine stops appending to
-    /// its own log as soon as its relay notices.
+    /// Promotes this log to primary, and returns the last record inherited from the stream. The previous primary is
+    /// fenced: it can no longer publish, and its log rejects appends as soon as its relay notices.
     ///
     /// # Errors
-    /// Those that are not temporary. The call can be repeated.
+    /// Any permanent error. The call is safe to retry.
     pub(crate) async fn take_over(&mut self) -> Result<u64, Error> {
         let timeline = self.log.new_timeline()?;
-        let mark = || Some((TAKEN_OVER, timeline.to_string()));
+        let metadata = || Some((TAKEN_OVER, timeline.to_string()));
         let last = loop {
-            let begun = async { self.cluster.begin(&self.cluster.connect().await?, timeline, mark()).await };
-            match begun.await {
-                Err(Error::Passing(why)) => self.cluster.say_it_waits(&why),
-                ended => break ended?,
+            let fence =
+                async { self.cluster.begin(&self.cluster.connect().await?, timeline, metadata()).await };
+            match fence.await {
+                Err(Error::Passing(reason)) => self.cluster.say_it_waits(&reason),
+                result => break result?,
             }
             tokio::time::sleep(PAUSE_MAX / 10).await;
         };
@@ -64,14 +64,14 @@ impl Replica {
     }
 
     async fn receive_up_to(&mut self, end: u64) -> Result<(), Error> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = PAUSE_MIN;
         loop {
             let before = self.log.next_id();
             let Err(error) = self.receive(end).await else { return Ok(()) };
-            let Error::Passing(why) = error else { return Err(error) };
-            self.cluster.say_it_waits(&why);
-            pause = if self.log.next_id() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
-            tokio::time::sleep(pause).await;
+            let Error::Passing(reason) = error else { return Err(error) };
+            self.cluster.say_it_waits(&reason);
+            backoff = if self.log.next_id() > before { PAUSE_MIN } else { (backoff * 2).min(PAUSE_MAX) };
+            tokio::time::sleep(backoff).await;
         }
     }
 
@@ -97,7 +97,8 @@ impl Replica {
         };
         let consumer = stream.create_consumer(config).await.map_err(passing)?;
         self.cluster.say_connected(state.last_sequence);
-        // The timeline of the last record. The next record is on the same one, or names it.
+        // The timeline of the last local record. The next record must be on the same timeline, or name it as its
+        // predecessor.
         let mut timeline = TransId::new(last).map_or(0, |last| self.log.reader().place(last).timeline());
         if last >= end {
             return Ok(());
@@ -105,7 +106,7 @@ impl Replica {
         let mut batches = consumer.messages().await.map_err(passing)?.ready_chunks(BATCH);
         loop {
             let Ok(next) = tokio::time::timeout(SILENCE, batches.next()).await else {
-                // The server that sends the records may have died, which its client notices late.
+                // The delivering server may have died, which the NATS client is slow to notice.
                 if stream.get_info().await.map_err(passing)?.state.last_sequence > last {
                     return Err(passing("the servers send nothing, though they have more records"));
                 }
@@ -118,21 +119,21 @@ impl Replica {
                 let id = message.info().map_err(passing)?.stream_sequence;
                 let type_no = message::read(id, message.headers.as_ref(), &message.payload)
                     .map_err(|what| Error::OtherLog { id, what })?;
-                let its = self.cluster.timeline_of(&message.subject);
+                let message_timeline = self.cluster.timeline_of(&message.subject);
                 if id <= last {
-                    if !self.is_same(id, its, type_no, &message)? {
+                    if !self.is_same(id, message_timeline, type_no, &message)? {
                         return Err(self.parted(&stream, id).await?);
                     }
-                    timeline = its;
+                    timeline = message_timeline;
                 } else if id == last + 1 + records.len() as u64 {
-                    if its != timeline {
-                        let before = message::followed(message.headers.as_ref());
-                        if id > 1 && before != Some(timeline) {
+                    if message_timeline != timeline {
+                        let previous_timeline = message::followed(message.headers.as_ref());
+                        if id > 1 && previous_timeline != Some(timeline) {
                             return Err(self.parted(&stream, id - 1).await?);
                         }
                         last = self.append(last, timeline, &records)?;
                         records.clear();
-                        timeline = its;
+                        timeline = message_timeline;
                     }
                     records.push((type_no, message));
                 } else {
@@ -146,7 +147,7 @@ impl Replica {
         }
     }
 
-    /// Returns the error for a stream with another history.
+    /// Builds the error for a stream whose history has diverged from the log's.
     async fn parted(&self, stream: &Stream, id: u64) -> Result<Error, Error> {
         Ok(match self.cluster.shared(stream, self.log.reader()).await? {
             0 => Error::OtherLog { id, what: "this log never had it".to_owned() },
@@ -154,8 +155,8 @@ impl Replica {
         })
     }
 
-    /// Whether this log has the same record as the stream. A record from before timelines were kept is only
-    /// compared by its bytes.
+    /// Returns whether the log has the same record as the stream. A record that predates timelines is compared only by
+    /// type and payload.
     fn is_same(&self, id: u64, timeline: u64, type_no: TypeNo, message: &Message) -> Result<bool, Error> {
         let Some(id) = TransId::new(id) else { return Ok(true) };
         let reader = self.log.reader();
@@ -165,15 +166,14 @@ impl Replica {
         {
             return Ok(false);
         }
-        let ours = match self.log.read(id) {
+        let local = match self.log.read(id) {
             Err(rtrans::Error::Trimmed { .. }) => None,
-            ours => ours?,
+            local => local?,
         };
-        Ok(ours.is_none_or(|ours| ours.type_no == type_no && ours.bytes == message.payload))
+        Ok(local.is_none_or(|local| local.type_no == type_no && local.bytes == message.payload))
     }
 
-    /// Appends records of one timeline after the record `last`, either all or none. Returns the new last
-    /// record.
+    /// Atomically appends records of one timeline after the record `last`. Returns the id of the new last record.
     fn append(&self, last: u64, timeline: u64, records: &[(TypeNo, Message)]) -> Result<u64, Error> {
         if records.is_empty() {
             return Ok(last);

@@ -1,4 +1,4 @@
-//! `Relay`: sends the records of a log to a stream.
+//! Publishes the records of a log to a JetStream stream.
 
 use std::convert::Infallible;
 use std::error::Error as _;
@@ -19,37 +19,36 @@ use crate::relay::cluster::{Cluster, TAKEN_OVER, WINDOW, passing};
 use crate::relay::error::Error;
 use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
 
-/// How many records are read ahead, and how long to wait for the next one before checking whether anybody
-/// still wants it.
+/// The number of records read ahead, and how often the idle reader thread checks whether its channel is closed.
 const AHEAD: usize = 512;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// How soon the consumer's position is stored after the servers have acknowledged all records. While more are
-/// under way, it is stored less often, after several such times: each time needs a sync, perhaps of a disk
-/// that a server syncs too.
+/// How soon the consumer's position is committed once all records are acknowledged. While records are in flight, it is
+/// committed only every `COMMIT_TICKS_MAX` intervals, because each commit is an fsync, possibly on a disk shared with a
+/// NATS server.
 const COMMIT_EVERY: Duration = Duration::from_millis(100);
 const COMMIT_TICKS_MAX: u32 = 20;
 
-/// Sends the records of a log to a stream. It is a consumer of the log, and its position says which records
-/// the servers have.
+/// Publishes the records of a log to a JetStream stream. The relay is a consumer of the log, and its committed position
+/// says which records the servers have.
 #[derive(Debug)]
 pub(crate) struct Relay {
     log: Reader,
     consumer: Consumer,
     cluster: Cluster,
-    /// The connection, once there is one.
+    /// The JetStream connection, opened on first use.
     context: Option<Context>,
     window: Window,
-    /// The last record that the servers have acknowledged. The consumer's position follows it later.
+    /// The last record that the servers have acknowledged. The consumer's committed position lags behind it.
     acked: u64,
 }
 
 impl Relay {
-    /// Opens the relay of an existing log, which another process may write. From now on the log keeps all
-    /// records that the servers do not have yet, and sealers leave them alone.
+    /// Opens the relay of an existing log, which another process may write. From now on, records that the servers do
+    /// not have yet are neither trimmed nor sealed.
     ///
     /// # Errors
-    /// Those of [`Reader::open`] and [`Reader::consumer`].
+    /// The errors of [`Reader::open`] and [`Reader::consumer`].
     pub(crate) fn open(log: &Path, consumer: &str, cluster: Cluster) -> Result<Relay, rtrans::Error> {
         let log = Reader::open(log)?;
         let consumer = open_consumer(&log, consumer, Role::Relay)?;
@@ -57,23 +56,24 @@ impl Relay {
         Ok(Relay { log, consumer, cluster, context: None, window: Window(WINDOW), acked })
     }
 
-    /// Sends the records of the log, and then each new one. Only ends with an error.
+    /// Publishes the log's existing records, and then follows it. Returns only on an error.
     ///
     /// # Errors
-    /// Those that are not temporary.
+    /// Any permanent error. Transient errors are retried with exponential backoff.
     pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = PAUSE_MIN;
         loop {
             let before = self.consumer.position();
             let Err(error) = self.send().await;
-            let Error::Passing(why) = error else { return Err(error) };
-            self.cluster.say_it_waits(&why);
-            pause = if self.consumer.position() > before { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
-            tokio::time::sleep(pause).await;
+            let Error::Passing(reason) = error else { return Err(error) };
+            self.cluster.say_it_waits(&reason);
+            backoff =
+                if self.consumer.position() > before { PAUSE_MIN } else { (backoff * 2).min(PAUSE_MAX) };
+            tokio::time::sleep(backoff).await;
         }
     }
 
-    /// Continues after the last record of the stream, until something fails.
+    /// Publishes records from the current end of the stream, until an error occurs.
     async fn send(&mut self) -> Result<Infallible, Error> {
         let context = match &self.context {
             Some(context) => context.clone(),
@@ -93,8 +93,8 @@ impl Relay {
                 biased;
                 _ = commits.tick() => {
                     ticks += 1;
-                    let news = TransId::new(self.acked).filter(|acked| Some(*acked) > self.consumer.position());
-                    if let Some(acked) = news.filter(|_| acks.is_empty() || ticks >= COMMIT_TICKS_MAX) {
+                    let uncommitted = TransId::new(self.acked).filter(|acked| Some(*acked) > self.consumer.position());
+                    if let Some(acked) = uncommitted.filter(|_| acks.is_empty() || ticks >= COMMIT_TICKS_MAX) {
                         self.consumer.commit(acked)?;
                         ticks = 0;
                     }
@@ -127,25 +127,25 @@ impl Relay {
         }
     }
 
-    /// Returns the end of the stream, after checking that its last record is ours.
+    /// Finds the end of the stream, checks that its last record matches the log, and resets the consumer to it.
     async fn end_of(&mut self, stream: &Stream) -> Result<End, Error> {
         let info = stream.get_info().await.map_err(passing)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
         let (first, end) = (self.log.first_id().get(), self.log.next_id().get() - 1);
         let taken_by = self.cluster.taken_by(&info.config);
-        // The first id stands for no particular record. The question is whether this log ever had the
-        // timeline that the stream accepts now.
+        // `TransId::FIRST` is only a placeholder. The check is whether this log ever had the timeline that the stream
+        // now accepts.
         if taken_by > 0 && self.log.look(Place::new(TransId::FIRST, taken_by))? == Likeness::Other {
             return Err(self.taken_over(stream, &info.config).await);
         }
-        let there = match stream.get_raw_message(last).await {
-            Ok(there) => Some(there),
-            // All messages were purged. The settings of the stream still name their timeline.
+        let remote = match stream.get_raw_message(last).await {
+            Ok(remote) => Some(remote),
+            // All messages were purged. The stream's configuration still names their timeline.
             Err(_) if info.state.messages == 0 => None,
             Err(error) => return Err(passing(error)),
         };
-        let timeline = there.as_ref().map_or(taken_by, |there| self.cluster.timeline_of(&there.subject));
+        let timeline = remote.as_ref().map_or(taken_by, |remote| self.cluster.timeline_of(&remote.subject));
         if let Some(id) = TransId::new(last).filter(|_| timeline > 0) {
             match self.log.look(Place::new(id, timeline))? {
                 Likeness::Same => {}
@@ -168,11 +168,11 @@ impl Relay {
                 .notes
                 .say(&format!("{what}, which they had acknowledged: they are sent again from this log"));
         }
-        if let (Some(id), Some(there)) = (TransId::new(last).filter(|id| id.get() >= first), there) {
-            let type_no = message::read(last, Some(&there.headers), &there.payload);
+        if let (Some(id), Some(remote)) = (TransId::new(last).filter(|id| id.get() >= first), remote) {
+            let type_no = message::read(last, Some(&remote.headers), &remote.payload);
             let type_no = type_no.map_err(|what| Error::OtherLog { id: last, what })?;
-            let ours = self.log.read(id)?;
-            if ours.is_none_or(|ours| ours.type_no != type_no || ours.bytes != there.payload) {
+            let local = self.log.read(id)?;
+            if local.is_none_or(|local| local.type_no != type_no || local.bytes != remote.payload) {
                 return Err(Error::OtherLog { id: last, what: "its bytes differ".to_owned() });
             }
         }
@@ -181,12 +181,12 @@ impl Relay {
         Ok(End { last, timeline, taken_by })
     }
 
-    /// Returns the error if another machine sends to the stream. If that machine took the stream over on
-    /// purpose, nobody may append to this log any more.
+    /// Builds the error for a stream that accepts another machine's timeline. After a deliberate failover, also fences
+    /// the local log against further appends.
     async fn taken_over(&self, stream: &Stream, config: &Config) -> Error {
-        let by = config.metadata.get(TAKEN_OVER).and_then(|timeline| timeline.parse().ok());
-        let by = by.map(|timeline| self.log.look(Place::new(TransId::FIRST, timeline)));
-        if matches!(by, Some(Ok(Likeness::Other)))
+        let new_primary = config.metadata.get(TAKEN_OVER).and_then(|timeline| timeline.parse().ok());
+        let new_primary = new_primary.map(|timeline| self.log.look(Place::new(TransId::FIRST, timeline)));
+        if matches!(new_primary, Some(Ok(Likeness::Other)))
             && let Err(error) = self.log.hand_over()
         {
             return error.into();
@@ -201,7 +201,7 @@ impl Relay {
     }
 }
 
-/// Where a stream ends.
+/// The state at the end of a JetStream stream.
 struct End {
     last: u64,
     /// The timeline of the last record.
@@ -210,18 +210,18 @@ struct End {
     taken_by: u64,
 }
 
-/// How many records may be under way. Servers with slow disks answer late, and all records under way have to
-/// be acknowledged in time.
+/// An adaptive limit on the records in flight, like TCP's congestion window. It shrinks after a timeout, because
+/// servers with slow disks cannot acknowledge a full window in time.
 #[derive(Debug)]
 struct Window(usize);
 
 impl Window {
     const MIN: usize = 16;
 
-    fn answered(&mut self, answer: Result<u64, (u64, PublishError)>) -> Result<u64, Error> {
-        match answer {
+    fn answered(&mut self, ack: Result<u64, (u64, PublishError)>) -> Result<u64, Error> {
+        match ack {
             Ok(id) => {
-                // The window doubles after as many acknowledgements as it has records.
+                // Slow start: one more record per acknowledgement, so the window doubles with each round trip.
                 self.0 = (self.0 + 1).min(WINDOW);
                 Ok(id)
             }
@@ -235,7 +235,7 @@ impl Window {
     }
 }
 
-/// Reads the log from a record on, in a thread that ends when nobody receives the records any more.
+/// Follows the log from record `from` on a blocking thread, which exits when the receiver is dropped.
 fn follow(log: &Reader, from: u64) -> mpsc::Receiver<Result<(Record, Place), Error>> {
     let (sender, receiver) = mpsc::channel(AHEAD);
     let mut follow = log.follow(TransId::new(from).unwrap_or(TransId::FIRST));
@@ -258,11 +258,11 @@ fn follow(log: &Reader, from: u64) -> mpsc::Receiver<Result<(Record, Place), Err
     receiver
 }
 
-/// A record that is too large will always be refused. All other failures are temporary: an election, a full
-/// stream, another relay of the same log.
+/// Classifies a publish error. An oversized record is a permanent error. All others are transient: a leader election, a
+/// full stream, or a second relay of the same log.
 fn of_publishing(id: u64, error: &PublishError) -> Error {
     let source = error.source().and_then(|source| source.downcast_ref::<jetstream::Error>());
-    if source.is_some_and(|refusal| refusal.error_code() == ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM) {
+    if source.is_some_and(|rejection| rejection.error_code() == ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM) {
         return Error::Refused { id, what: format!("{error}: raise `max_msg_size` of the stream") };
     }
     match error.kind() {

@@ -1,6 +1,6 @@
-//! Explains why a dataset or a block is not here, and what to do.
+//! Builds the "not found" errors for a dataset or a block that is not in the hold (chunk cache), with hints.
 //!
-//! Suggested names are known to be right.
+//! A suggested dataset name always refers to a dataset that exists locally.
 
 use data_manager::Hold;
 use data_manager::data_chunk::hex_id;
@@ -12,7 +12,7 @@ use crate::text::block_range::show_block_ranges;
 use data_manager::dataset::Dataset;
 use quantity::show_duration;
 
-/// Returns the chunks that contain a block, also those of which only parts are here.
+/// Returns the chunks that contain a block, including partially downloaded ones.
 pub(crate) fn chunks_with(hold: &Hold, dataset: &Dataset, block: u64) -> Vec<ChunkStatus> {
     let has_block =
         |status: &ChunkStatus| status.dataset_id == dataset.id && status.block_range.contains(&block);
@@ -21,11 +21,11 @@ pub(crate) fn chunks_with(hold: &Hold, dataset: &Dataset, block: u64) -> Vec<Chu
     statuses
 }
 
-/// Returns why `block` is not found.
+/// Builds the error for a missing block. The hint gives the state of its chunk, or else the nearest available ranges.
 pub(crate) fn block_is_absent(hold: &Hold, dataset: &Dataset, block: u64) -> Failure {
     let message = format!("block {block} of {dataset} is not here");
-    let known = chunks_with(hold, dataset, block);
-    if let Some(status) = known.iter().find(|status| is_here(status)).or(known.first()) {
+    let chunks = chunks_with(hold, dataset, block);
+    if let Some(status) = chunks.iter().find(|status| is_here(status)).or(chunks.first()) {
         let mut reason = vec![format!("chunk {} is {}", hex_id(&status.id), state_word(status.state))];
         match &status.last_error {
             Some(error) if status.attempts > 0 => {
@@ -44,27 +44,27 @@ pub(crate) fn block_is_absent(hold: &Hold, dataset: &Dataset, block: u64) -> Fai
     if coverage.is_empty() {
         return dataset_is_absent(hold, dataset);
     }
-    let nearest_first = |range: &std::ops::Range<u64>| {
+    let distance = |range: &std::ops::Range<u64>| {
         if range.start > block { range.start - block } else { block.saturating_sub(range.end) }
     };
-    coverage.sort_by_key(nearest_first);
+    coverage.sort_by_key(distance);
     Failure::new(Exit::NotFound, message)
         .hint(format!("these blocks are here: {}", show_block_ranges(&coverage)))
 }
 
-/// Returns the failure for a dataset without any chunk here.
+/// Builds the error for a dataset without any local chunk.
 pub(crate) fn dataset_is_absent(hold: &Hold, dataset: &Dataset) -> Failure {
     const SHOWN_MAX: usize = 5;
-    let known = hold.datasets();
+    let datasets = hold.datasets();
     let failure = Failure::new(Exit::NotFound, format!("no chunk of the dataset {dataset} is here"));
-    match dataset.near_name(&known) {
+    match dataset.near_name(&datasets) {
         Some(name) => failure.hint(format!("did you mean {name:?}?")),
-        None if known.is_empty() => failure.hint("the data directory holds no chunks yet"),
+        None if datasets.is_empty() => failure.hint("the data directory holds no chunks yet"),
         None => {
-            let shown = known.iter().take(SHOWN_MAX);
+            let shown = datasets.iter().take(SHOWN_MAX);
             let shown: Vec<_> =
                 shown.map(|id| hold.dataset_name(*id).unwrap_or_else(|| hex_id(id))).collect();
-            let more = if known.len() > SHOWN_MAX { " and others" } else { "" };
+            let more = if datasets.len() > SHOWN_MAX { " and others" } else { "" };
             failure.hint(format!("datasets here: {}{more}", shown.join(", ")))
         }
     }

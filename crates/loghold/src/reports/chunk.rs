@@ -1,4 +1,4 @@
-//! The report on a chunk: one shape for all JSON output, and the words for its state.
+//! The report on a local chunk, which all JSON output shares, and the names of chunk states.
 
 use std::borrow::Cow;
 
@@ -89,7 +89,7 @@ pub(crate) fn is_here(status: &ChunkStatus) -> bool {
     status.state != ChunkState::Away
 }
 
-/// Returns the position of a chunk in lists.
+/// Returns the sort key of a chunk in lists: dataset, block range, id.
 pub(crate) fn order(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
     (status.dataset_id, status.block_range.start, status.block_range.end, status.id)
 }
@@ -117,7 +117,7 @@ fn cells(report: &ChunkReport) -> Vec<String> {
     ]
 }
 
-/// Returns the word for a state, as [`StateName`](crate::args::StateName) reads it.
+/// Returns the name of a state, as [`StateName`](crate::args::StateName) parses it.
 pub(crate) fn state_word(state: ChunkState) -> &'static str {
     match state {
         ChunkState::Queued => "queued",
@@ -132,7 +132,7 @@ pub(crate) fn state_word(state: ChunkState) -> &'static str {
     }
 }
 
-/// Returns the word for a kind of failure in JSON.
+/// Returns the JSON name of a kind of download failure.
 fn failure_word(kind: FailureKind) -> &'static str {
     match kind {
         FailureKind::Missing => "missing",
@@ -145,5 +145,5 @@ fn failure_word(kind: FailureKind) -> &'static str {
     }
 }
 
-/// The failure of a chunk that found no room.
+/// The JSON name of a download failure due to a full disk.
 pub(crate) const NO_ROOM: &str = "no_room";

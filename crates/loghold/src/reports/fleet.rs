@@ -1,4 +1,4 @@
-//! `FleetReport`: the last plan of a fleet, and what its workers report.
+//! The report on a fleet: its latest placement plan, and the heartbeats of its workers.
 
 use crate::process::exit::Outcome;
 use fleet::{Beat, Board, Outlook, Patience, Plan, Seat, Sign, State, copies_missing};
@@ -61,14 +61,14 @@ pub(crate) struct WorkerReport {
     pub(crate) address: Option<String>,
 }
 
-/// The last plan, and the signs of life of workers and planners.
+/// The state of a fleet as read from its store: the latest plan, and the heartbeats of workers and planners.
 pub(crate) struct Known {
     pub(crate) board: Board,
     pub(crate) plan: Plan,
     pub(crate) signs: BTreeMap<String, Sign>,
-    /// What the planner that looked last has found, if one has reported yet.
+    /// The most recent survey of a planner, if any planner has reported yet.
     outlook: Option<Outlook>,
-    /// The age of a worker's last sign from which on it counts as silent.
+    /// The heartbeat age at which a worker counts as silent.
     silent_after: Duration,
 }
 
@@ -86,19 +86,24 @@ pub(crate) fn known(board: Board) -> Outcome<Known> {
 }
 
 impl Known {
-    /// Returns the codes of what needs care at a worker. Most come from the worker itself. `stalled` means
-    /// that it receives nothing.
-    pub(crate) fn conditions(&self, beat: &Beat) -> Vec<String> {
-        let is_stalled = self.outlook.iter().any(|outlook| outlook.survey.stalled.contains(&beat.name));
-        beat.conditions.iter().cloned().chain(is_stalled.then(|| "stalled".to_owned())).collect()
+    /// Returns the codes of a worker's health conditions: those in its heartbeat, plus `stalled` if the planner sees no
+    /// download progress.
+    pub(crate) fn conditions(&self, heartbeat: &Beat) -> Vec<String> {
+        let mut codes = heartbeat.conditions.clone();
+        if let Some(outlook) = &self.outlook
+            && outlook.survey.stalled.contains(&heartbeat.name)
+        {
+            codes.push("stalled".to_owned());
+        }
+        codes
     }
 
     pub(crate) fn is_silent(&self, sign: &Sign) -> bool {
         sign.age >= self.silent_after
     }
 
-    /// Returns the state of a worker. If the planner has stopped, the plan is old, but the worker's signs of
-    /// life are not.
+    /// Returns the name of a worker's state. The age of its heartbeat takes precedence over the plan, which is stale if
+    /// the planner has stopped.
     pub(crate) fn state(&self, sign: &Sign, seat: Option<&Seat>) -> &'static str {
         match (seat.map(|seat| seat.state), self.is_silent(sign)) {
             (Some(State::Leaving), _) => "leaving",
@@ -111,37 +116,38 @@ impl Known {
     }
 }
 
-/// Returns the report on a fleet.
+/// Reads the state of a fleet from its store, and builds the report.
 pub(crate) fn report(board: &Board) -> Outcome<FleetReport> {
-    let known = known(board.clone())?;
-    let (plan, mut rows) = (&known.plan, Vec::new());
-    let shares = known.board.shares(plan)?;
-    for sign in known.signs.values() {
-        let beat = &sign.beat;
-        let seat = plan.workers.iter().zip(&shares).find(|(seat, _)| seat.name == beat.name);
+    let snapshot = known(board.clone())?;
+    let plan = &snapshot.plan;
+    let mut rows = Vec::new();
+    let shares = snapshot.board.shares(plan)?;
+    for sign in snapshot.signs.values() {
+        let heartbeat = &sign.beat;
+        let seat = plan.workers.iter().zip(&shares).find(|(seat, _)| seat.name == heartbeat.name);
         rows.push(WorkerReport {
-            name: beat.name.clone(),
-            state: known.state(sign, seat.map(|(seat, _)| seat)),
+            name: heartbeat.name.clone(),
+            state: snapshot.state(sign, seat.map(|(seat, _)| seat)),
             chunks: seat.map_or(0, |(_, share)| share.len()),
-            chunks_missing: seat.map_or(0, |(_, share)| share.missing_at(beat, &plan.stores)),
-            plan: beat.plan,
-            capacity: beat.capacity,
+            chunks_missing: seat.map_or(0, |(_, share)| share.missing_at(heartbeat, &plan.stores)),
+            plan: heartbeat.plan,
+            capacity: heartbeat.capacity,
             last_sign_ms: milliseconds(sign.age),
-            stored_bytes: beat.stored,
-            free_bytes: beat.free,
-            conditions: known.conditions(beat),
-            rack: beat.rack.clone(),
-            address: beat.address.clone(),
+            stored_bytes: heartbeat.stored,
+            free_bytes: heartbeat.free,
+            conditions: snapshot.conditions(heartbeat),
+            rack: heartbeat.rack.clone(),
+            address: heartbeat.address.clone(),
         });
     }
-    let present = known.signs.values().filter(|sign| !known.is_silent(sign)).map(|sign| &sign.beat);
+    let present = snapshot.signs.values().filter(|sign| !snapshot.is_silent(sign)).map(|sign| &sign.beat);
     let missing = copies_missing(&plan.stores, &shares, &present.collect::<Vec<_>>());
     Ok(FleetReport {
         plan: plan.number,
         copies_short: plan.short,
         copies_missing: plan.short + missing,
-        copies_sharing: known.outlook.as_ref().map_or(0, |outlook| outlook.survey.copies_sharing),
-        planner: known.outlook.as_ref().map(|outlook| PlannerReport {
+        copies_sharing: snapshot.outlook.as_ref().map_or(0, |outlook| outlook.survey.copies_sharing),
+        planner: snapshot.outlook.as_ref().map(|outlook| PlannerReport {
             last_look_ms: milliseconds(outlook.quiet_for),
             is_stopped: outlook.is_stopped(),
             is_frozen: outlook.survey.is_frozen,

@@ -1,4 +1,4 @@
-//! `LossReport`: what a store or a stream has lost, as the commands print it and the API sends it.
+//! The report on the data that a store or a stream has lost, as `accept-loss` prints it and the API sends it.
 
 use quantity::counted;
 use schemars::JsonSchema;
@@ -11,7 +11,7 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
-/// How many lost chunks a person is shown.
+/// The maximum number of lost chunks, and of damaged record ranges, in the human-readable output.
 const SHOWN_MAX: usize = 10;
 
 /// Its fields are an interface.
@@ -62,7 +62,9 @@ impl LossReport {
 
     pub(crate) fn of_stream(Losses { store, rows_in_log, damaged, .. }: Losses) -> LossReport {
         let mut report = LossReport::found(store);
-        report.chunks.iter_mut().zip(rows_in_log).for_each(|(chunk, rows)| chunk.rows_mended = rows);
+        for (chunk, rows) in report.chunks.iter_mut().zip(rows_in_log) {
+            chunk.rows_mended = rows;
+        }
         report.damaged_records = damaged.iter().map(|ids| [ids.start().get(), ids.end().get()]).collect();
         report
     }
@@ -79,13 +81,14 @@ impl LossReport {
         self.broken_chain.is_none() && self.chunks.is_empty() && self.damaged_records.is_empty()
     }
 
-    /// Asks the user whether the loss is to be accepted. A person may take long to answer, so the yes counts only if
-    /// `look` then finds the same loss.
-    pub(crate) fn confirm(&self, look: impl FnOnce() -> Outcome<LossReport>) -> Outcome<()> {
+    /// Prompts the user to accept the loss. The prompt may stay open for long, so the confirmation counts only if
+    /// `recheck` then finds the same loss.
+    pub(crate) fn confirm(&self, recheck: impl FnOnce() -> Outcome<LossReport>) -> Outcome<()> {
         confirm(&self.action())?;
-        let now = look()?;
-        if (&now.broken_chain, &now.chunks, &now.damaged_records)
-            != (&self.broken_chain, &self.chunks, &self.damaged_records)
+        let current = recheck()?;
+        if current.broken_chain != self.broken_chain
+            || current.chunks != self.chunks
+            || current.damaged_records != self.damaged_records
         {
             return Err(Failure::new(
                 Exit::Error,
@@ -97,63 +100,81 @@ impl LossReport {
     }
 
     fn action(&self) -> String {
-        let mended: u64 = self.chunks.iter().map(|chunk| chunk.rows_mended).sum();
-        let lost =
-            || self.chunks.iter().filter(|chunk| chunk.rows_mended == 0 || chunk.rows_mended < chunk.rows);
-        let rows = counted(lost().map(|chunk| chunk.rows - chunk.rows_mended).sum::<u64>(), "row");
+        let repaired: u64 = self.chunks.iter().map(|chunk| chunk.rows_mended).sum();
+        let lost: Vec<&LostChunk> = self.chunks.iter().filter(|chunk| chunk.has_lost_rows()).collect();
+        let rows = counted(lost.iter().map(|chunk| chunk.rows - chunk.rows_mended).sum::<u64>(), "row");
         let damaged = self.damaged_records.iter().map(|[first, last]| last - first + 1).sum::<u64>();
-        let given_up = [
-            (lost().count() > 0 || self.broken_chain.is_some())
-                .then(|| format!("{rows} in {}", counted(lost().count(), "chunk"))),
-            self.broken_chain.as_ref().map(|why| format!("the rows of missing manifests ({why}),")),
-            (damaged > 0).then(|| format!("{} of the log", counted(damaged, "damaged record"))),
-        ];
-        let given_up: Vec<String> = given_up.into_iter().flatten().collect();
-        let steps = [
-            (mended > 0).then(|| format!("seal {} again from the log", counted(mended, "row"))),
-            (!given_up.is_empty()).then(|| format!("give up {} for good", given_up.join(", and "))),
-        ];
-        let steps: Vec<String> = steps.into_iter().flatten().collect();
+        let mut given_up = Vec::new();
+        if !lost.is_empty() || self.broken_chain.is_some() {
+            given_up.push(format!("{rows} in {}", counted(lost.len(), "chunk")));
+        }
+        if let Some(reason) = &self.broken_chain {
+            given_up.push(format!("the rows of missing manifests ({reason}),"));
+        }
+        if damaged > 0 {
+            given_up.push(format!("{} of the log", counted(damaged, "damaged record")));
+        }
+        let mut steps = Vec::new();
+        if repaired > 0 {
+            steps.push(format!("seal {} again from the log", counted(repaired, "row")));
+        }
+        if !given_up.is_empty() {
+            steps.push(format!("give up {} for good", given_up.join(", and ")));
+        }
         format!("{}, and keep {}", steps.join(", "), counted(self.chunks_left, "chunk"))
     }
 
     pub(crate) fn print(&self, format: OutputFormat) -> Outcome<Exit> {
         print_object(format, self, || {
-            let chunks = self.chunks.iter().take(SHOWN_MAX).flat_map(LostChunk::lines);
-            let more = (self.chunks.len() > SHOWN_MAX)
-                .then(|| ("lost", format!("{} more", counted(self.chunks.len() - SHOWN_MAX, "chunk"))));
-            let damaged = self.damaged_records.iter().take(SHOWN_MAX).map(|[first, last]| {
-                (
-                    "damaged",
-                    if first == last {
-                        format!("record {first} of the log")
-                    } else {
-                        format!("records {first} to {last} of the log")
-                    },
-                )
-            });
-            let is_mended = self.broken_chain.is_none()
+            let mut lines = Vec::new();
+            if let Some(reason) = &self.broken_chain {
+                lines.push(("manifests", reason.clone()));
+            }
+            lines.extend(self.chunks.iter().take(SHOWN_MAX).flat_map(LostChunk::lines));
+            if self.chunks.len() > SHOWN_MAX {
+                lines.push(("lost", format!("{} more", counted(self.chunks.len() - SHOWN_MAX, "chunk"))));
+            }
+            for [first, last] in self.damaged_records.iter().take(SHOWN_MAX) {
+                let records = if first == last {
+                    format!("record {first} of the log")
+                } else {
+                    format!("records {first} to {last} of the log")
+                };
+                lines.push(("damaged", records));
+            }
+            let is_repaired = self.broken_chain.is_none()
                 && self.damaged_records.is_empty()
                 && self.chunks.iter().all(|chunk| chunk.rows_mended == chunk.rows);
-            let state = match (self.is_accepted, is_mended) {
+            let state = match (self.is_accepted, is_repaired) {
                 (true, true) => "all rows are back",
                 (true, false) => "the loss is accepted",
                 (false, _) => "nothing is lost",
             };
-            let broken = self.broken_chain.iter().map(|why| ("manifests", why.clone()));
-            let end = [("left", counted(self.chunks_left, "chunk")), ("state", state.to_owned())];
-            broken.chain(chunks).chain(more).chain(damaged).chain(end).collect()
+            lines.push(("left", counted(self.chunks_left, "chunk")));
+            lines.push(("state", state.to_owned()));
+            lines
         })
     }
 }
 
 impl LostChunk {
-    fn lines(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
+    /// Returns whether the chunk cannot be fully resealed from the log.
+    fn has_lost_rows(&self) -> bool {
+        self.rows_mended == 0 || self.rows_mended < self.rows
+    }
+
+    fn lines(&self) -> Vec<(&'static str, String)> {
         let LostChunk { first_record, last_record, rows, rows_mended, file } = self;
-        let line = |what, rows| {
-            (what, format!("{} of records {first_record} to {last_record}: {file}", counted(rows, "row")))
+        let line = |label, rows| {
+            (label, format!("{} of records {first_record} to {last_record}: {file}", counted(rows, "row")))
         };
-        let lost = (*rows_mended == 0 || rows_mended < rows).then(|| line("lost", rows - rows_mended));
-        (*rows_mended > 0).then(|| line("mended", *rows_mended)).into_iter().chain(lost)
+        let mut lines = Vec::new();
+        if *rows_mended > 0 {
+            lines.push(line("mended", *rows_mended));
+        }
+        if self.has_lost_rows() {
+            lines.push(line("lost", rows - rows_mended));
+        }
+        lines
     }
 }

@@ -1,4 +1,5 @@
-//! What the daemon sends and the commands print, so that both have one shape.
+//! The reports that the server sends and the commands print. Both use these types, so that their JSON has the same
+//! schema.
 
 pub(crate) mod absent;
 pub(crate) mod chunk;

@@ -1,4 +1,4 @@
-//! A path in JSON: text if it is UTF-8, and otherwise a URL with its exact bytes.
+//! The JSON form of a path: a string if the path is UTF-8, and otherwise a `file://` URL with its exact bytes.
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +30,7 @@ impl PathReport {
         self.path.as_ref().map(PathBuf::from).or_else(of_url).unwrap_or_default()
     }
 
-    /// Returns the path for people. Bytes that are not text are shown as in a URL.
+    /// Returns the path for display. A path that is not UTF-8 is shown as a percent-encoded URL.
     pub(crate) fn shown(&self) -> &str {
         self.path.as_deref().or(self.path_url.as_deref()).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! What `serve` and the commands that ask it about a log both have to know.
+//! The parts of the HTTP API that the server and the client commands share: error codes, media types and responses.
 
 use std::borrow::Cow;
 
@@ -7,11 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::process::exit::{Exit, Failure};
 
-/// Records, each after its length: 4 bytes, little-endian.
+/// The media type of length-prefixed records. Each length has 4 bytes, little-endian.
 pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
-/// Every code with its status, the exit code with which a command says the same, and its title. Without an exit
-/// code, it is [`Exit::Error`].
+/// Every error code of the API, with its HTTP status, the CLI's exit code, and its title. `None` means [`Exit::Error`].
 pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 34] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
@@ -49,7 +48,7 @@ pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 34] = [
     ("disk_full", 507, Some(Exit::DiskFull), "The disk is full"),
 ];
 
-/// Stands for the id of a stream that an earlier program has made. Each stream that is made now has another one.
+/// The placeholder id of a stream that an earlier version created without an id. No new stream has this id.
 pub(crate) const NO_ID: &str = "none";
 
 /// The result of an append.
@@ -83,7 +82,7 @@ impl From<streams::Trimmed> for Trimmed {
     }
 }
 
-/// A problem, as it is read by the command that sent the request.
+/// An error response (an RFC 9457 problem), as a client command deserializes it.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Refusal {
     pub(crate) code: String,
@@ -92,9 +91,9 @@ pub(crate) struct Refusal {
 }
 
 impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
-        let known = CODES.iter().find(|(code, ..)| *code == refusal.code);
-        let exit = known.and_then(|(_, _, exit, _)| *exit).unwrap_or(Exit::Error);
-        Failure { hint: refusal.hint, ..Failure::new(exit, refusal.detail) }
+    fn from(response: Refusal) -> Failure {
+        let entry = CODES.iter().find(|(code, ..)| *code == response.code);
+        let exit = entry.and_then(|(_, _, exit, _)| *exit).unwrap_or(Exit::Error);
+        Failure { hint: response.hint, ..Failure::new(exit, response.detail) }
     }
 }

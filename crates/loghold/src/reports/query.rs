@@ -1,4 +1,4 @@
-//! What the daemon and `loghold query` both know about the answer to a query.
+//! The format of query responses, shared by the server and `loghold query`.
 
 use query_wire::Format;
 
@@ -6,7 +6,7 @@ pub(crate) const CSV: &str = "text/csv";
 pub(crate) const ARROW: &str = "application/vnd.apache.arrow.stream";
 pub(crate) const PARQUET: &str = "application/vnd.apache.parquet";
 
-/// The media type of each format. The first one of a format is what its answers have.
+/// The accepted media types of each result format. A format's first entry is the `Content-Type` of its responses.
 pub(crate) const FORMATS: [(&str, Format); 8] = [
     ("application/x-ndjson", Format::Lines),
     ("application/jsonl", Format::Lines),
@@ -18,12 +18,12 @@ pub(crate) const FORMATS: [(&str, Format); 8] = [
     (PARQUET, Format::Parquet),
 ];
 
-/// Begins the last bytes of an answer that fails after its status was sent. The reason follows.
+/// The marker that ends a response which fails after its HTTP status was sent. The error message follows it.
 ///
-/// The connection is broken off too, but a proxy may hide that. To a reader of JSON or CSV, this is a text without an end, and
-/// to one of Arrow it is a message that is longer than what follows.
+/// The server also aborts the connection, but a proxy may hide that. The marker makes parsers fail: it is an
+/// unterminated string in JSON and CSV, and a truncated message in Arrow.
 pub(crate) const BROKEN_OFF: &str = "\n\"Loghold broke this answer off: ";
 
 pub(crate) fn media_type(format: Format) -> &'static str {
-    FORMATS.iter().find(|(_, known)| *known == format).map_or("", |(kind, _)| kind)
+    FORMATS.iter().find(|(_, other)| *other == format).map_or("", |(media_type, _)| media_type)
 }

@@ -1,4 +1,4 @@
-//! `RecordReport`: a record as JSON.
+//! The JSON form of a log record.
 
 use crate::text::timestamp::show_time;
 use rtrans::Record;
@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// A record as JSON. Its bytes are text if they are UTF-8, and hex digits otherwise.
+/// A record as JSON. The payload is in `text` if it is UTF-8, and in `hex` otherwise.
 #[derive(Debug, Serialize)]
 pub(crate) struct RecordReport<'a> {
     id: u64,
@@ -25,7 +25,7 @@ pub(crate) struct RecordReport<'a> {
     sent: Option<SentReport<'a>>,
 }
 
-/// The key, the headers and the time that a producer of Kafka has sent along with a value.
+/// The key, the headers and the timestamp that a Kafka producer sent with a value.
 #[derive(Debug, Serialize)]
 struct SentReport<'a> {
     key: Option<Cow<'a, str>>,
@@ -51,7 +51,7 @@ impl<'a> From<Envelope<'a>> for SentReport<'a> {
     }
 }
 
-/// Bytes as hex digits. They are converted while they are written, because a record may be large.
+/// Serializes bytes as hex digits. Encodes them piece by piece, because a record may be large.
 #[derive(Debug)]
 struct Hex<'a>(&'a [u8]);
 

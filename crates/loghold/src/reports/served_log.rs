@@ -1,4 +1,4 @@
-//! How a command finds the daemon that writes a log.
+//! Lets a command find the server that writes a single log, through a Unix socket derived from the log's directory.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -6,20 +6,20 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
-/// The header that identifies the log's directory, because another log may have taken its place.
+/// The HTTP header with the id of the log's directory. It detects that another log has replaced the expected one.
 pub(crate) const LOG: &str = "x-loghold-log";
 
-/// Returns an identifier of a directory, which does not change when the directory is moved.
+/// Returns the id of a directory: its device and inode numbers, which survive a rename.
 pub(crate) fn directory(dir: &Path) -> io::Result<String> {
     let stat = dir.metadata()?;
     Ok(format!("{:x}-{:x}", stat.dev(), stat.ino()))
 }
 
-/// Returns the address where the daemon that offers a log listens. The socket has an abstract name, because a
-/// socket file would be copied together with the log.
+/// Returns the socket address of the server that serves the log in `dir`. The socket is in the abstract namespace,
+/// because a socket file would be copied together with the log.
 pub(crate) fn address_of(dir: &Path) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("loghold-log-{}", directory(dir)?))
 }
 
-/// The largest record that can be appended and read. The library does not allow more.
+/// The maximum size of a record, for appends and reads. `rtrans` allows no more.
 pub(crate) const RECORD_BYTES_MAX: u32 = 1 << 30;

@@ -1,4 +1,4 @@
-//! The reports on the settings of a stream.
+//! The reports on stream settings.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub(crate) struct SetReport {
 }
 
 impl SettingReport {
-    pub(crate) fn all_of(in_force: &InForce) -> Vec<SettingReport> {
+    pub(crate) fn all_of(effective: &InForce) -> Vec<SettingReport> {
         let report = |Shown { name, value, source, stored }: &Shown| SettingReport {
             name: (*name).to_owned(),
             value: value.clone(),
@@ -49,10 +49,10 @@ impl SettingReport {
             },
             stored: stored.clone(),
         };
-        in_force.shown.iter().map(report).collect()
+        effective.shown.iter().map(report).collect()
     }
 
-    /// Returns a line for people.
+    /// Returns the label and the text of this setting's line in human-readable output.
     pub(crate) fn line(&self) -> (&'static str, String) {
         let source = match (self.source, &self.stored) {
             (SettingSource::Default, _) => "as for all streams".to_owned(),

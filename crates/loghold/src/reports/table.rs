@@ -1,4 +1,4 @@
-//! The reports on a daemon's streams and tables. The API sends them, and the page and the commands show them.
+//! The reports on a server's streams and tables. The API sends them, and the web page and the commands show them.
 
 use quantity::milliseconds;
 use schemars::JsonSchema;
@@ -128,13 +128,16 @@ impl From<ConsumerState> for ConsumerReport {
 }
 
 impl PlannedTable {
-    /// Returns the tables of all plans of a log. `_rejected` is left out while it is empty.
+    /// Returns the tables of all plans of a log. Internal tables such as `_rejected` are omitted while they are empty.
     pub(crate) fn all_of(stream: &Stream) -> Vec<PlannedTable> {
-        let (backlogs, mut tables) = (stream.backlogs(), Vec::new());
+        let backlogs = stream.backlogs();
+        let mut tables = Vec::new();
         for output in stream.outputs() {
             let Some(plan) = output.known_plan() else { continue };
-            let unsealed =
-                backlogs.iter().find(|one| one.dataset == plan.dataset).map_or(0, |one| one.records);
+            let unsealed = backlogs
+                .iter()
+                .find(|backlog| backlog.dataset == plan.dataset)
+                .map_or(0, |backlog| backlog.records);
             let shown =
                 output.rows().into_iter().filter(|(name, rows)| !name.starts_with('_') || *rows > Some(0));
             tables.extend(shown.map(|(name, rows)| PlannedTable {

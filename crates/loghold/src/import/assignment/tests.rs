@@ -1,4 +1,4 @@
-//! Tests assignments: one made by another encoder, one made here, and hostile bytes.
+//! Tests the assignment parser with a file from another encoder, handcrafted files, and malformed input.
 
 use std::io::Write;
 
@@ -8,8 +8,7 @@ use super::*;
 use crate::import::chunk_id;
 use crate::import::peer_id::tests::peer_of;
 
-/// Made from the tables of the schema with Google's own `FlatBuffers` library for Python: two datasets and
-/// three workers.
+/// Generated from the schema with Google's `FlatBuffers` library for Python: two datasets and three workers.
 const SAMPLE: &[u8] = include_bytes!("../../../tests/fixtures/assignment-v1.fb");
 const FIRST: &str = "0002720101/0004031655-0004045270-8304ceb8";
 
@@ -65,7 +64,7 @@ fn every_prefix_of_the_sample_is_an_error_or_an_answer() {
     for len in 0..SAMPLE.len() {
         let cut = all(&SAMPLE[..len], &Selection { worker: Some(0), dataset: None });
         assert!(cut.map_or(true, |chunks| chunks.len() <= whole.len()), "cut at {len}");
-        // The file ends with zero bytes after its last text, which nothing points to.
+        // The file ends with zero padding after its last string, so cutting only that changes nothing.
         if SAMPLE[len..].iter().any(|&byte| byte != 0) {
             assert_ne!(
                 all(&SAMPLE[..len], &Selection::default()).as_ref(),
@@ -79,13 +78,13 @@ fn every_prefix_of_the_sample_is_an_error_or_an_answer() {
 #[test]
 fn every_flipped_bit_of_the_sample_is_an_error_or_an_answer() {
     let mut bytes = SAMPLE.to_vec();
-    let mut refused = 0;
+    let mut rejected = 0;
     for bit in 0..bytes.len() * 8 {
         bytes[bit / 8] ^= 1 << (bit % 8);
         for selection in [Selection::default(), Selection { worker: Some(1), dataset: None }] {
             match all(&bytes, &selection) {
                 Ok(chunks) => assert!(chunks.iter().all(|chunk| !chunk.block_range.is_empty())),
-                Err(problem) => refused += usize::from(!problem.is_empty()),
+                Err(problem) => rejected += usize::from(!problem.is_empty()),
             }
         }
         if let Ok(assignment) = Assignment::parse(&bytes) {
@@ -93,17 +92,17 @@ fn every_flipped_bit_of_the_sample_is_an_error_or_an_answer() {
         }
         bytes[bit / 8] ^= 1 << (bit % 8);
     }
-    assert!(refused > bytes.len(), "only {refused} of the flips were noticed");
+    assert!(rejected > bytes.len(), "only {rejected} of the flips were noticed");
 }
 
 #[test]
 fn gzip_is_unpacked_and_plain_bytes_are_left_alone() {
-    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    packed.write_all(SAMPLE).unwrap();
-    let packed = packed.finish().unwrap();
-    assert_eq!(unpack(packed.clone()).unwrap(), SAMPLE);
+    let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    compressed.write_all(SAMPLE).unwrap();
+    let compressed = compressed.finish().unwrap();
+    assert_eq!(unpack(compressed.clone()).unwrap(), SAMPLE);
     assert_eq!(unpack(SAMPLE.to_vec()).unwrap(), SAMPLE);
-    assert!(unpack(packed[..packed.len() - 9].to_vec()).unwrap_err().contains("damaged"));
+    assert!(unpack(compressed[..compressed.len() - 9].to_vec()).unwrap_err().contains("damaged"));
 }
 
 #[test]
@@ -115,7 +114,7 @@ fn the_digest_in_the_name_is_checked() {
     assert_eq!(check_name("assignment.fb.gz", SAMPLE), None);
 }
 
-/// The smallest assignment of one chunk, laid out by hand, so that single fields can be made wrong.
+/// A minimal assignment of one chunk, encoded by the test itself, so that individual fields can be corrupted.
 struct Sample {
     first_block: u64,
     id: &'static str,
@@ -128,7 +127,8 @@ struct Sample {
 
 impl Default for Sample {
     fn default() -> Sample {
-        let (base, name) = ("https://moonbeam.example", "blocks.parquet");
+        let base = "https://moonbeam.example";
+        let name = "blocks.parquet";
         Sample {
             first_block: 4_031_655,
             id: FIRST,
@@ -176,8 +176,7 @@ impl Sample {
     }
 }
 
-/// Writes a table and then its field list, with 8 bytes for each field. Then come the values that the fields
-/// point to.
+/// Writes a `FlatBuffers` table with 8 bytes for each field, then its vtable, then the values that the fields point to.
 fn write_table(out: &mut Vec<u8>, fields: Vec<(usize, Field)>) {
     let slots = fields.iter().map(|(slot, _)| slot + 1).max().unwrap_or(0);
     let at = out.len();
@@ -215,7 +214,7 @@ fn write_table(out: &mut Vec<u8>, fields: Vec<(usize, Field)>) {
     }
 }
 
-/// Makes the offset at `from` point to the end of what is written.
+/// Patches the offset at `from` to point to the current end of `out`.
 fn point(out: &mut [u8], from: usize) {
     let offset = u32::try_from(out.len() - from).unwrap();
     out[from..from + 4].copy_from_slice(&offset.to_le_bytes());
@@ -234,14 +233,14 @@ fn chunks_that_contradict_themselves_are_refused() {
 #[test]
 fn a_chunk_whose_id_is_not_understood_is_passed_over_and_counted() {
     let bytes = Sample { id: "0004031655-0004045270-8304ceb8", ..Sample::default() }.bytes();
-    let mut taken = 0;
+    let mut visited = 0;
     let assignment = Assignment::parse(&bytes).unwrap();
-    let passed_over = assignment.each_chunk(&Selection::default(), |_| {
-        taken += 1;
+    let skipped = assignment.each_chunk(&Selection::default(), |_| {
+        visited += 1;
         true
     });
-    assert_eq!(taken, 0);
-    assert_eq!(passed_over, Ok(Some((1, "0004031655-0004045270-8304ceb8".to_owned()))));
+    assert_eq!(visited, 0);
+    assert_eq!(skipped, Ok(Some((1, "0004031655-0004045270-8304ceb8".to_owned()))));
 }
 
 #[test]

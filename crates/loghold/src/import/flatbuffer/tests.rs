@@ -1,7 +1,6 @@
-//! Tests the bounds of the reader: each reference and each length that leaves the buffer has an error of its
-//! own.
+//! Tests the bounds checks of the `FlatBuffers` reader: each out-of-range offset or length has its own error.
 //!
-//! `assignment` has tests with a real format.
+//! The tests of `assignment` cover a real schema.
 
 use super::*;
 
@@ -9,9 +8,9 @@ use super::*;
 fn with_vector(len: u32, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     bytes.extend(10u32.to_le_bytes());
-    // The field list: it has 6 bytes, the table has 8, and the field begins at byte 4 of the table.
+    // The vtable: it has 6 bytes, the table has 8, and the field begins at byte 4 of the table.
     bytes.extend([6, 0, 8, 0, 4, 0]);
-    // The table: its field list begins 6 bytes before it, and its field points 4 bytes further.
+    // The table: its vtable begins 6 bytes before it, and its field points 4 bytes further.
     bytes.extend(6i32.to_le_bytes());
     bytes.extend(4u32.to_le_bytes());
     bytes.extend(len.to_le_bytes());
@@ -36,7 +35,7 @@ fn a_length_beyond_the_end_is_an_error_and_no_shorter_text() {
         let problem = text_of(&with_vector(len, b"abc")).unwrap_err();
         assert!(problem.contains(&format!("says {len} elements")), "{problem}");
     }
-    // Two bytes are one 16-bit number and half a reference.
+    // Two bytes hold one `u16`, but only half of a table offset.
     let bytes = with_vector(1, &[7, 0]);
     assert_eq!(root(&bytes).unwrap().numbers(0).unwrap().unwrap().iter_numbers().collect::<Vec<_>>(), [7]);
     assert!(root(&bytes).unwrap().tables(0).unwrap_err().contains("says 1 elements"));

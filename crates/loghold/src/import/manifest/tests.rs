@@ -1,4 +1,4 @@
-//! Tests manifests: real ones if they are available, small ones, and hostile text.
+//! Tests the manifest parser with real manifests (if available), small examples, and malformed input.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ fn manifest_of(names: &[&str]) -> String {
     format!(r#"{{"name": "contracts", "version": "v1", "files": [{}]}}"#, entries.join(","))
 }
 
-/// The real manifests are in a directory beside the project, or in the one that the variable names.
+/// Reads a real manifest from `LOGHOLD_TEST_DATA`, or from `shared/data` beside the checkout.
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
 fn real(name: &str) -> Option<Vec<u8>> {
     let data = std::env::var_os("LOGHOLD_TEST_DATA").map_or_else(
