@@ -1,4 +1,4 @@
-//! `Writer`: turns rows into the bytes of an answer.
+//! Serializes query results as JSON, CSV, Arrow IPC or Parquet.
 
 use std::sync::Arc;
 use std::{io, mem};
@@ -16,10 +16,10 @@ use query_wire::{Format, Heading, PIECE_BYTES_MAX};
 use crate::json::{self, Values};
 use crate::types::{sql_name, without_views};
 
-/// A row group is in memory until it is complete.
+/// The size at which a Parquet row group is flushed. Until then it is buffered in memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
-/// One answer, while its rows arrive.
+/// Serializes the result of one query, batch by batch.
 pub struct Writer {
     schema: SchemaRef,
     output: Output,
@@ -38,9 +38,9 @@ enum Output {
 }
 
 impl Writer {
-    /// Begins an answer with these columns.
+    /// Creates a writer for a result with this schema.
     pub fn new(format: Format, schema: &Schema) -> Result<Writer> {
-        // Batches may differ from their plan in whether a column can have nulls.
+        // A batch may differ from its plan in nullability, so every column is declared nullable.
         let nullable = |field: &Arc<Field>| Field::new(field.name(), without_views(field.data_type()), true);
         let schema = Arc::new(Schema::new(schema.fields().iter().map(nullable).collect::<Vec<_>>()));
         let output = match format {
@@ -59,16 +59,16 @@ impl Writer {
         Ok(Writer { schema, output })
     }
 
-    /// Adds rows, and passes the finished bytes to `send`.
+    /// Serializes a batch, and passes the bytes that are ready to `send`.
     pub fn write(&mut self, batch: &RecordBatch, send: &dyn Fn(&[u8]) -> io::Result<()>) -> Result<()> {
         let options =
             RecordBatchOptions::new().with_row_count(Some(batch.num_rows())).with_match_field_names(false);
-        let plain = batch.columns().iter().map(|column| cast(column, &without_views(column.data_type())));
-        let batch = RecordBatch::try_new_with_options(
-            Arc::clone(&self.schema),
-            plain.collect::<Result<_, _>>()?,
-            &options,
-        )?;
+        let columns = batch
+            .columns()
+            .iter()
+            .map(|column| cast(column, &without_views(column.data_type())))
+            .collect::<Result<_, _>>()?;
+        let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?;
         let bytes = match &mut self.output {
             Output::Arrow(writer) => {
                 writer.write(&batch)?;
@@ -100,7 +100,7 @@ impl Writer {
         Ok(send(&mem::take(bytes))?)
     }
 
-    /// Returns the last bytes.
+    /// Returns the remaining bytes, including the format's footer.
     pub fn finish(self) -> Result<Vec<u8>> {
         Ok(match self.output {
             Output::Text { format: Format::Json, bytes, .. } => [&bytes[..], b"\n]\n"].concat(),
@@ -112,18 +112,21 @@ impl Writer {
 }
 
 fn header(format: Format, schema: &Schema) -> Vec<u8> {
-    let (mut out, fields) = (Vec::new(), schema.fields().iter());
+    let mut out = Vec::new();
+    let fields = schema.fields().iter();
     match format {
         Format::Json => out.push(b'['),
         Format::Cells => {
-            let headings =
+            let headers =
                 fields.map(|field| Heading { name: field.name().clone(), kind: sql_name(field.data_type()) });
-            json::write(&headings.collect::<Vec<_>>(), &mut out);
+            json::write(&headers.collect::<Vec<_>>(), &mut out);
             out.push(b'\n');
         }
         Format::Csv | Format::Sheet => {
-            // Without this mark, Excel reads UTF-8 as the code page of its country.
-            out.extend(if format == Format::Sheet { "\u{feff}" } else { "" }.bytes());
+            // Without a byte order mark, Excel reads UTF-8 as the locale's code page.
+            if format == Format::Sheet {
+                out.extend("\u{feff}".bytes());
+            }
             write_csv(fields.map(|field| (Some(field.name().clone()), format == Format::Sheet)), &mut out);
         }
         _ => {}
@@ -134,9 +137,9 @@ fn header(format: Format, schema: &Schema) -> Vec<u8> {
 fn write_row(format: Format, columns: &mut [(&Field, Values<'_>)], row: usize, out: &mut Vec<u8>) {
     match format {
         Format::Csv | Format::Sheet => {
-            let is_guarded = |of: &DataType| format == Format::Sheet && !of.is_numeric();
+            let needs_escape = |data_type: &DataType| format == Format::Sheet && !data_type.is_numeric();
             write_csv(
-                columns.iter_mut().map(|(field, values)| (values.text(row), is_guarded(field.data_type()))),
+                columns.iter_mut().map(|(field, values)| (values.text(row), needs_escape(field.data_type()))),
                 out,
             );
         }
@@ -146,24 +149,31 @@ fn write_row(format: Format, columns: &mut [(&Field, Values<'_>)], row: usize, o
         }
         _ => {
             out.push(b'{');
-            for (place, (field, values)) in columns.iter_mut().enumerate() {
-                out.extend((place > 0).then_some(b','));
+            for (index, (field, values)) in columns.iter_mut().enumerate() {
+                if index > 0 {
+                    out.push(b',');
+                }
                 json::write(field.name(), out);
                 out.push(b':');
                 values.write(row, out);
             }
             out.push(b'}');
-            out.extend((format == Format::Lines).then_some(b'\n'));
+            if format == Format::Lines {
+                out.push(b'\n');
+            }
         }
     }
 }
 
-/// Writes a line in which null is nothing, and an empty text has quotes. Each cell says whether to guard it against spreadsheets.
+/// Writes a CSV row. NULL is an empty field, and an empty string is quoted. Each cell comes with a flag that says
+/// whether to escape spreadsheet formulas in it.
 fn write_csv(cells: impl Iterator<Item = (Option<String>, bool)>, out: &mut Vec<u8>) {
-    for (place, (cell, is_guarded)) in cells.enumerate() {
-        out.extend((place > 0).then_some(b','));
+    for (index, (cell, needs_escape)) in cells.enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
         let Some(mut text) = cell else { continue };
-        if is_guarded {
+        if needs_escape {
             text = guarded(&text);
         }
         if text.is_empty() || text.contains([',', '"', '\n', '\r', ';', '\t']) {
@@ -174,7 +184,7 @@ fn write_csv(cells: impl Iterator<Item = (Option<String>, bool)>, out: &mut Vec<
     out.push(b'\n');
 }
 
-/// Puts an apostrophe before a text that a spreadsheet would run as a formula.
+/// Prevents CSV injection: prefixes an apostrophe to a string that a spreadsheet would evaluate as a formula.
 fn guarded(text: &str) -> String {
     let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
     format!("{}{text}", if is_formula { "'" } else { "" })

@@ -1,4 +1,4 @@
-//! Values as JSON. Arrow's encoder writes them, except for two kinds that it would hide.
+//! Encodes Arrow values as JSON. Uses Arrow's encoder, except for binary values and non-finite floats.
 
 use std::fmt::Write;
 use std::sync::{Arc, LazyLock};
@@ -15,7 +15,7 @@ static OPTIONS: LazyLock<EncoderOptions> = LazyLock::new(|| {
     EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(Faithful))
 });
 
-/// The values of one column.
+/// Encodes the values of one column as JSON, by row index.
 pub(crate) struct Values<'a>(NullableEncoder<'a>);
 
 impl<'a> Values<'a> {
@@ -33,13 +33,14 @@ impl<'a> Values<'a> {
         String::from_utf8(json).ok().filter(|json| json != "null")
     }
 
-    /// Returns a value as people read it: a text without its quotes, and a struct or a list as JSON.
+    /// Returns a value in display form: a string without quotes, a struct or list as JSON, and `None` for NULL.
     pub(crate) fn text(&mut self, row: usize) -> Option<String> {
         self.json(row).map(|json| serde_json::from_str(&json).unwrap_or(json))
     }
 }
 
-/// Arrow would write bytes as hexadecimal digits, though they are mostly lines of text, and null for a number that is not finite.
+/// Overrides two of Arrow's encodings. Arrow would write binary values as hex, although most are lines of text, and
+/// would write NaN and infinity as null.
 #[derive(Debug)]
 struct Faithful;
 
@@ -60,12 +61,12 @@ impl EncoderFactory for Faithful {
     ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
         let encoder: Box<dyn Encoder> = match array.data_type() {
             DataType::Binary | DataType::LargeBinary | DataType::BinaryView => {
-                let all = cast(array, &DataType::LargeBinary)?.as_binary::<i64>().clone();
-                Box::new(With(move |row, out: &mut Vec<u8>| write(&text_of(all.value(row)), out)))
+                let values = cast(array, &DataType::LargeBinary)?.as_binary::<i64>().clone();
+                Box::new(With(move |row, out: &mut Vec<u8>| write(&text_of(values.value(row)), out)))
             }
             DataType::Float64 => {
-                let all = array.as_primitive::<Float64Type>();
-                Box::new(With(move |row, out: &mut Vec<u8>| match all.value(row) {
+                let values = array.as_primitive::<Float64Type>();
+                Box::new(With(move |row, out: &mut Vec<u8>| match values.value(row) {
                     number if number.is_finite() => write(&number, out),
                     number => write(&number.to_string().replace("inf", "Infinity"), out),
                 }))
@@ -77,15 +78,17 @@ impl EncoderFactory for Faithful {
 }
 
 pub(crate) fn write(value: &impl serde::Serialize, out: &mut Vec<u8>) {
-    let _memory_takes_all = serde_json::to_writer(out, value);
+    let _infallible = serde_json::to_writer(out, value);
 }
 
-/// A byte that is no part of UTF-8 becomes `\xFF`.
+/// Decodes UTF-8, and escapes each invalid byte in the form `\xFF`.
 fn text_of(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
-        let _text_takes_all = chunk.invalid().iter().try_for_each(|byte| write!(text, "\\x{byte:02X}"));
+        for byte in chunk.invalid() {
+            let _infallible = write!(text, "\\x{byte:02X}");
+        }
     }
     text
 }

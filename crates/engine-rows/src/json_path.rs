@@ -1,4 +1,4 @@
-//! Finds values within JSON. It passes on their text, so a number keeps all its digits.
+//! JSON path extraction. Values are passed through as raw text, so numbers keep their full precision.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -13,12 +13,12 @@ use serde_json::value::RawValue;
 use crate::json::Values;
 use crate::types::is_text;
 
-/// How a value that was found is given.
+/// The form in which an extracted value is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extracted {
-    /// As JSON.
+    /// JSON text, as for `->`.
     Json,
-    /// A text without its quotes, and JSON's null as that of SQL.
+    /// As for `->>`: a string loses its quotes, and JSON null becomes SQL NULL.
     Text,
 }
 
@@ -33,45 +33,51 @@ pub fn to_json(array: &ArrayRef) -> Result<StringArray> {
     Ok((0..array.len()).map(|row| values.json(row)).collect())
 }
 
-/// Returns what each value has at its path. A text is read as JSON.
-pub fn json_at(array: &ArrayRef, paths: &ArrayRef, extracted: Extracted) -> Result<StringArray> {
+/// Extracts, for each row, the value at that row's path. String and binary inputs are parsed as JSON.
+pub fn json_at(array: &ArrayRef, paths: &ArrayRef, mode: Extracted) -> Result<StringArray> {
     let holds_json = is_text(array.data_type()) || *array.data_type() == DataType::Binary;
-    let (field, of_paths, is_number) = (field_of(array), field_of(paths), paths.data_type().is_integer());
-    let (mut values, mut paths) = (Values::of(&field, array)?, Values::of(&of_paths, paths)?);
-    let result = |row| {
+    let value_field = field_of(array);
+    let path_field = field_of(paths);
+    let is_index = paths.data_type().is_integer();
+    let mut values = Values::of(&value_field, array)?;
+    let mut paths = Values::of(&path_field, paths)?;
+    let extract_row = |row| {
         let json = if holds_json { values.text(row) } else { values.json(row) };
         let Some((json, path)) = json.zip(paths.text(row)) else { return Ok(None) };
-        let found = find(&json, &steps(&path, is_number)?);
-        Ok(found.and_then(
-            |found| if extracted == Extracted::Text { text_of(found) } else { Some(found.to_owned()) },
-        ))
+        let Some(found) = find(&json, &steps(&path, is_index)?) else { return Ok(None) };
+        Ok(match mode {
+            Extracted::Text => text_of(found),
+            Extracted::Json => Some(found.to_owned()),
+        })
     };
-    (0..array.len()).map(result).collect()
+    (0..array.len()).map(extract_row).collect()
 }
 
-/// Reads a key, the place in a list from 0 on, or a path such as `$.items[0]."a.b"` or `/items/0`.
-fn steps(path: &str, is_number: bool) -> Result<Vec<&str>> {
+/// Splits a path into segments. Accepts a key, a zero-based array index, a path such as `$.items[0]."a.b"`, or a JSON
+/// Pointer such as `/items/0`.
+fn steps(path: &str, is_index: bool) -> Result<Vec<&str>> {
     if let Some(pointer) = path.strip_prefix('/') {
         return Ok(pointer.split('/').collect());
     }
-    let Some(mut rest) =
-        path.strip_prefix('$').filter(|rest| !is_number && (rest.is_empty() || rest.starts_with(['.', '['])))
-    else {
-        return Ok(vec![path]);
+    let mut rest = match path.strip_prefix('$') {
+        Some(rest) if !is_index && (rest.is_empty() || rest.starts_with(['.', '['])) => rest,
+        _ => return Ok(vec![path]),
     };
     let mut steps = Vec::new();
     while !rest.is_empty() {
-        let step = match (rest.strip_prefix(".\""), rest.strip_prefix('.'), rest.strip_prefix('[')) {
-            (Some(quoted), ..) => quoted.split_once('"'),
-            (_, Some(key), _) => Some(key.split_at(key.find(['.', '[']).unwrap_or(key.len())))
-                .filter(|(key, _)| !matches!(*key, "" | "*")),
-            (.., place) => place
-                .and_then(|place| place.split_once(']'))
-                .filter(|(place, _)| place.parse::<isize>().is_ok()),
+        let step = if let Some(quoted) = rest.strip_prefix(".\"") {
+            quoted.split_once('"')
+        } else if let Some(unquoted) = rest.strip_prefix('.') {
+            let (key, after) = unquoted.split_at(unquoted.find(['.', '[']).unwrap_or(unquoted.len()));
+            (!matches!(key, "" | "*")).then_some((key, after))
+        } else if let Some(subscript) = rest.strip_prefix('[') {
+            subscript.split_once(']').filter(|(index, _)| index.parse::<isize>().is_ok())
+        } else {
+            None
         };
         let (step, after) = step.ok_or_else(|| {
-            let what = format!("{path} is no path such as $.items[0].qty");
-            DataFusionError::External(Box::new(Fault::new(Cause::Query, what)))
+            let message = format!("{path} is no path such as $.items[0].qty");
+            DataFusionError::External(Box::new(Fault::new(Cause::Query, message)))
         })?;
         steps.push(step);
         rest = after;
@@ -79,19 +85,18 @@ fn steps(path: &str, is_number: bool) -> Result<Vec<&str>> {
     Ok(steps)
 }
 
-/// A text that is no JSON has no values.
+/// Returns the raw JSON at a path, or `None` if the path is missing or the JSON is invalid. A negative index counts
+/// from the end.
 fn find<'j>(json: &'j str, steps: &[&str]) -> Option<&'j str> {
     steps.iter().try_fold(json.trim(), |json, step| {
         if json.starts_with('[') {
-            let (items, place): (Vec<&RawValue>, isize) =
-                (serde_json::from_str(json).ok()?, step.parse().ok()?);
-            let place = usize::try_from(place).ok().or_else(|| items.len().checked_add_signed(place))?;
-            items.get(place).map(|item| item.get())
+            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            let index: isize = step.parse().ok()?;
+            let index = usize::try_from(index).ok().or_else(|| items.len().checked_add_signed(index))?;
+            items.get(index).map(|item| item.get())
         } else {
-            serde_json::from_str::<HashMap<Cow<'_, str>, &RawValue>>(json)
-                .ok()?
-                .get(*step)
-                .map(|value| value.get())
+            let object: HashMap<Cow<'_, str>, &RawValue> = serde_json::from_str(json).ok()?;
+            object.get(*step).map(|value| value.get())
         }
     })
 }

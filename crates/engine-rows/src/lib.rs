@@ -1,5 +1,5 @@
-//! The parts of the engine that run for each row. A release build optimises them, and not the crate `engine`, which only
-//! plans: its walks over SQL would take minutes to optimise.
+//! The per-row code of the query engine. Release builds optimise this crate, but not `engine`, which only plans
+//! queries: its syntax tree visitors would take minutes to optimise.
 
 mod answer;
 mod json;

@@ -1,26 +1,26 @@
-//! Arrow's types as clients see them.
+//! Maps Arrow types to the types and type names that clients see.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 
-/// Returns whether it is one of Arrow's types for texts.
-pub fn is_text(of: &DataType) -> bool {
-    matches!(of, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
+/// Returns whether the type is one of Arrow's string types.
+pub fn is_text(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }
 
 /// Returns the name of a type in `DuckDB`.
-pub fn sql_name(of: &DataType) -> String {
-    let name = match of {
+pub fn sql_name(data_type: &DataType) -> String {
+    let name = match data_type {
         DataType::Struct(fields) => {
-            let named =
+            let members =
                 fields.iter().map(|field| format!("{} {}", field.name(), sql_name(field.data_type())));
-            return format!("STRUCT({})", named.collect::<Vec<_>>().join(", "));
+            return format!("STRUCT({})", members.collect::<Vec<_>>().join(", "));
         }
         DataType::List(items) | DataType::LargeList(items) | DataType::FixedSizeList(items, _) => {
             return format!("{}[]", sql_name(items.data_type()));
         }
-        DataType::Decimal128(digits, scale) => return format!("DECIMAL({digits},{scale})"),
+        DataType::Decimal128(precision, scale) => return format!("DECIMAL({precision},{scale})"),
         DataType::Dictionary(_, values) => return sql_name(values),
         DataType::Int64 => "BIGINT",
         DataType::UInt64 => "UBIGINT",
@@ -32,24 +32,25 @@ pub fn sql_name(of: &DataType) -> String {
         DataType::Timestamp(_, None) => "TIMESTAMP",
         DataType::Timestamp(_, Some(_)) => "TIMESTAMP WITH TIME ZONE",
         DataType::Interval(_) | DataType::Duration(_) => "INTERVAL",
-        _ if is_text(of) => "VARCHAR",
-        _ if of.is_integer() => "INTEGER",
-        _ => return of.to_string().to_uppercase(),
+        _ if is_text(data_type) => "VARCHAR",
+        _ if data_type.is_integer() => "INTEGER",
+        _ => return data_type.to_string().to_uppercase(),
     };
     name.to_owned()
 }
 
-/// Replaces the views of texts at every depth. Older readers of Arrow do not know them, and a view would send the whole page that it points into.
-pub(crate) fn without_views(of: &DataType) -> DataType {
-    let inner =
+/// Replaces string and binary view types with plain ones, at every depth. Older Arrow readers do not support views, and
+/// serializing a view would send the whole page that it points into.
+pub(crate) fn without_views(data_type: &DataType) -> DataType {
+    let convert_field =
         |field: &FieldRef| Arc::new(Field::clone(field).with_data_type(without_views(field.data_type())));
-    match of {
+    match data_type {
         DataType::Utf8View => DataType::Utf8,
         DataType::BinaryView => DataType::Binary,
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(inner).collect()),
-        DataType::List(items) => DataType::List(inner(items)),
-        DataType::LargeList(items) => DataType::LargeList(inner(items)),
-        DataType::Map(entries, is_sorted) => DataType::Map(inner(entries), *is_sorted),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(convert_field).collect()),
+        DataType::List(items) => DataType::List(convert_field(items)),
+        DataType::LargeList(items) => DataType::LargeList(convert_field(items)),
+        DataType::Map(entries, is_sorted) => DataType::Map(convert_field(entries), *is_sorted),
         other => other.clone(),
     }
 }

@@ -1,4 +1,4 @@
-//! Lets the kernel limit this process. None of it can be undone.
+//! Sandboxes the engine process with resource limits, a low priority and Landlock. None of this can be undone.
 
 use std::io;
 
@@ -6,22 +6,27 @@ use landlock::{ABI, Access, AccessFs, AccessNet, Ruleset, RulesetAttr};
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 
-/// The daemon gets a core whenever it wants one.
+/// The lowest priority, so that the server always gets the CPU first.
 const NICE: i32 = 19;
 
-/// Threads inherit the priority and the ban on files, so this comes before the first of them.
+/// Sandboxes this process. Call it before spawning any thread: the priority and the Landlock rules apply only to the
+/// calling thread and to those that it spawns later.
 pub(crate) fn this_process(memory: u64) -> io::Result<()> {
-    // A dump of its memory would have rows in it.
-    for (resource, most) in [(Resource::Data, memory), (Resource::Core, 0)] {
-        let most = Some(getrlimit(resource).maximum.map_or(most, |given| given.min(most)));
-        setrlimit(resource, Rlimit { current: most, maximum: most })?;
+    // Core dumps are disabled because they would contain rows.
+    for (resource, limit) in [(Resource::Data, memory), (Resource::Core, 0)] {
+        let limit = Some(getrlimit(resource).maximum.map_or(limit, |hard_limit| hard_limit.min(limit)));
+        setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
     }
-    // The steps below only add safety, and some sandboxes and older kernels refuse them.
-    let _lowered = setpriority_process(None, NICE);
-    let _dies_first = rustix::fs::open("/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty())
-        .and_then(|file| rustix::io::write(file, b"1000"));
-    let _banned = Ruleset::default()
-        .handle_access(AccessFs::from_all(ABI::V5))
-        .and_then(|rules| rules.handle_access(AccessNet::from_all(ABI::V5))?.create()?.restrict_self());
+    // The steps below are best-effort hardening. Some sandboxes and older kernels reject them.
+    let _best_effort = setpriority_process(None, NICE);
+    if let Ok(file) = rustix::fs::open("/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty()) {
+        let _best_effort = rustix::io::write(file, b"1000");
+    }
+    if let Ok(rules) = Ruleset::default().handle_access(AccessFs::from_all(ABI::V5))
+        && let Ok(rules) = rules.handle_access(AccessNet::from_all(ABI::V5))
+        && let Ok(ruleset) = rules.create()
+    {
+        let _best_effort = ruleset.restrict_self();
+    }
     Ok(())
 }

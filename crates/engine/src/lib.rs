@@ -1,16 +1,17 @@
-//! The engine answers SQL with `DataFusion`. A query can take any amount of memory, time or stack, so the engine is a process of
-//! its own, which the kernel limits and the daemon may kill.
+//! The SQL query engine, built on `DataFusion`. A query can use unbounded memory, time or stack, so the engine runs as
+//! a child process, which the kernel limits and the server may kill.
 //!
 //! | module | job |
 //! |---|---|
-//! | `confine` | gives up files, sockets and memory |
-//! | `threads` | gives up a core when the daemon asks for it |
-//! | `link` | the pipes to the daemon, from which all tables and bytes come |
-//! | `table/` | those tables as `DataFusion` reads them |
-//! | `dialect/` | turns SQL as people write it for `DuckDB` into SQL that `DataFusion` knows |
-//! | `plan`, `fault/` | from a statement to a plan, and from an error to a sentence with a place |
+//! | `sandbox` | limits memory, and drops access to files and sockets |
+//! | `affinity` | restricts the query threads to the cores that the server allows |
+//! | `ipc` | the pipes to the server, which supplies all tables and file contents |
+//! | `table/` | exposes those tables to `DataFusion` |
+//! | `dialect/` | translates `DuckDB`'s SQL dialect for `DataFusion` |
+//! | `plan` | plans and executes a statement |
+//! | `error/` | converts errors into messages with a position and a hint |
 //!
-//! Whatever runs for each row belongs in `engine_rows`, because this crate is never optimised.
+//! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
 
 mod confine;
 mod dialect;
@@ -33,49 +34,53 @@ use crate::link::{Link, Pipes};
 use crate::session::Session;
 use crate::threads::Threads;
 
-/// Each thread's stack counts as memory of the process, and each one reads a file of its own.
+/// The memory limit must allow this much for each worker thread. A thread's stack counts against the limit, and each
+/// thread scans its own file.
 const BYTES_FOR_A_THREAD: u64 = 128 << 20;
 const STACK_BYTES: usize = 4 << 20;
 
-/// Answers the queries on stdin, one at a time, until it is closed. The process must have no other thread yet.
+/// Executes the queries that arrive on stdin, one at a time, until stdin is closed. Call it before spawning any thread.
 ///
 /// # Errors
-/// The limits cannot be set, or the daemon is gone.
+/// If the resource limits cannot be set, or the pipe to the server is broken.
 pub fn run(memory: u64) -> io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = usize::try_from(memory / BYTES_FOR_A_THREAD).unwrap_or(cores).clamp(1, cores);
     confine::this_process(memory)?;
-    // The size of the first thread's stack is in a file. Without it, DataFusion would map a new stack for each walk over a plan.
+    // Plan on a spawned thread. The main thread's stack size is read from a file, which the sandbox forbids, and
+    // without that size `DataFusion` would map a new stack for each traversal of a plan.
     let planner =
         std::thread::Builder::new().stack_size(2 * STACK_BYTES).spawn(move || answer_all(memory, threads))?;
     planner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
-    let (all, mut builder) = (Arc::new(Threads::new()), tokio::runtime::Builder::new_multi_thread());
-    all.add_this_one();
-    let (starting, stopping) = (Arc::clone(&all), Arc::clone(&all));
+    let affinity = Arc::new(Threads::new());
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    affinity.add_this_one();
+    let on_start = Arc::clone(&affinity);
+    let on_stop = Arc::clone(&affinity);
     builder
-        .on_thread_start(move || starting.add_this_one())
-        .on_thread_stop(move || stopping.remove_this_one());
+        .on_thread_start(move || on_start.add_this_one())
+        .on_thread_stop(move || on_stop.remove_this_one());
     let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
-    let ((pipes, queries), session) =
-        (Pipes::open(all)?, Session::new(memory, threads).map_err(io::Error::other)?);
+    let (pipes, queries) = Pipes::open(affinity)?;
+    let session = Session::new(memory, threads).map_err(io::Error::other)?;
     for query in queries {
         let link = pipes.link();
-        let answered = runtime.block_on(AssertUnwindSafe(answer(&session, &query, &link)).catch_unwind());
-        let fault = match answered {
-            Ok(answered) => answered.err().map(|error| {
-                link.refusal().unwrap_or_else(|| fault::of(&error, &query.sql, &session.function_names()))
-            }),
+        let outcome = runtime.block_on(AssertUnwindSafe(answer(&session, &query, &link)).catch_unwind());
+        let error = match outcome {
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(
+                link.refusal().unwrap_or_else(|| fault::of(&error, &query.sql, &session.function_names())),
+            ),
             Err(panic) => {
-                let text = panic.downcast_ref::<String>().map(String::as_str);
-                Some(fault::of_panic(
-                    text.or_else(|| panic.downcast_ref().copied()).unwrap_or("it said nothing"),
-                ))
+                let message = panic.downcast_ref::<String>().map(String::as_str);
+                let message = message.or_else(|| panic.downcast_ref().copied()).unwrap_or("it said nothing");
+                Some(fault::of_panic(message))
             }
         };
-        link.end(fault)?;
+        link.end(error)?;
     }
     Ok(())
 }

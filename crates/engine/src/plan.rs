@@ -1,4 +1,4 @@
-//! From the text of a query to its rows.
+//! Plans and executes a query: from SQL text to a stream of record batches.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ use crate::link::Link;
 use crate::session::Session;
 use crate::table::{DaemonTable, with_views};
 
-/// To keep only the first groups, `DataFusion` takes a kilobyte for each row of the limit at once, however few groups there are.
+/// The largest limit for which top-k aggregation is used. `DataFusion` allocates a kilobyte for each row of the limit
+/// up front, however few groups there are.
 const FIRST_GROUPS_MAX: usize = 10_000;
 
 pub(crate) async fn rows_of(
@@ -40,7 +41,7 @@ pub(crate) async fn rows_of(
         }
         statement => statement,
     };
-    let (plan, is_sorted_within) = match statement {
+    let (plan, has_sorted_subquery) = match statement {
         Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
             return texts([("name", link.ask_for(Ask::Names).await.map_err(failed)?)]);
         }
@@ -49,12 +50,13 @@ pub(crate) async fn rows_of(
             statement,
             ..
         } => {
-            return description(plan_of(&context, *statement, query, link).await?.0.schema().as_arrow());
+            let (plan, _) = plan_of(&context, *statement, query, link).await?;
+            return description(plan.schema().as_arrow());
         }
         statement => plan_of(&context, statement, query, link).await?,
     };
     let mut state = context.state();
-    if is_sorted_within || keeps_order(&plan)? {
+    if has_sorted_subquery || keeps_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
     if has_large_limit(&plan)? {
@@ -63,7 +65,7 @@ pub(crate) async fn rows_of(
     execute_stream(state.create_physical_plan(&with_views(plan)?).await?, state.task_ctx())
 }
 
-/// Returns a plan, and whether it has a subquery whose order counts.
+/// Returns the logical plan, and whether it has a subquery whose `ORDER BY` must be preserved.
 async fn plan_of(
     context: &SessionContext,
     mut statement: Statement,
@@ -71,42 +73,50 @@ async fn plan_of(
     link: &Link,
 ) -> Result<(LogicalPlan, bool)> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
-    let only_reads = || {
+    let not_read_only = || {
         wrong("Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here")
     };
     if !matches!(inner, Statement::Query(_)) {
-        return Err(only_reads());
+        return Err(not_read_only());
     }
-    let (mut columns, mut known) = (Vec::new(), HashSet::new());
+    let mut columns = Vec::new();
+    let mut seen = HashSet::new();
     for relation in dialect::relations(&mut statement)? {
-        if known.insert(relation.spelled.clone())
+        if seen.insert(relation.spelled.clone())
             && let Some(table) = table_of(&relation, link).await?
         {
-            columns.push((
-                relation.spelled.clone(),
-                table.schema().fields().iter().map(|field| field.name().clone()).collect(),
-            ));
+            let names = table.schema().fields().iter().map(|field| field.name().clone()).collect();
+            columns.push((relation.spelled.clone(), names));
             context.register_table(TableReference::bare(relation.spelled), Arc::new(table))?;
         }
     }
     let translated = dialect::translate(&mut statement, columns, query.parameters.as_deref())?;
     let plan = context.state().statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
-    let reading = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-    reading.verify_plan(&plan).map_err(|_| only_reads())?;
+    let read_only =
+        SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    read_only.verify_plan(&plan).map_err(|_| not_read_only())?;
     Ok((with_spelling(plan, &translated.aliases)?, translated.has_sorted_subquery))
 }
 
-/// Gives the results the spelling that their aliases had in the query, and the fields of an unnested struct their own names.
-/// A join may have two columns of one name, and an object of JSON would keep only one, so the later one gets a number.
+/// Sets the final names of the output columns. Aliases get back their original case, and the fields of an unnested
+/// struct get their bare names. Duplicates, as from a join, get a numeric suffix, because a JSON object would keep only
+/// one of them.
 fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
-    let (columns, mut taken) = (plan.schema().columns(), HashSet::new());
-    let name_of = |Column { relation, name, .. }: &Column| {
-        let alias =
-            aliases.iter().find(|alias| alias.to_lowercase() == name.to_lowercase()).map(String::as_str);
-        let field = name.rsplit('.').next().filter(|_| !name.ends_with(')'));
-        dialect::free_name(alias.or(field).filter(|_| relation.is_none()).unwrap_or(name), &mut taken)
+    let columns = plan.schema().columns();
+    let mut taken = HashSet::new();
+    let output_name = |Column { relation, name, .. }: &Column| {
+        let preferred = if relation.is_some() {
+            name.as_str()
+        } else if let Some(alias) = aliases.iter().find(|alias| alias.to_lowercase() == name.to_lowercase()) {
+            alias
+        } else if name.ends_with(')') {
+            name
+        } else {
+            name.rsplit('.').next().unwrap_or(name)
+        };
+        dialect::free_name(preferred, &mut taken)
     };
-    let names: Vec<String> = columns.iter().map(name_of).collect();
+    let names: Vec<String> = columns.iter().map(output_name).collect();
     if columns.iter().map(|column| &column.name).eq(&names) {
         return Ok(plan);
     }
@@ -115,33 +125,34 @@ fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
         .build()
 }
 
-/// Returns nothing for a name that only the query itself defines.
+/// Requests a table from the server. Returns `None` for a name that only a CTE defines.
 async fn table_of(relation: &Relation, link: &Link) -> Result<Option<DaemonTable>> {
     match link.ask_for::<Table>(Ask::Table(relation.namespace.clone(), relation.name.clone())).await {
         Ok(table) => DaemonTable::new(link, &table).map(Some),
         Err(Fault { cause: Cause::NoTable, .. }) if relation.is_defined => Ok(None),
-        Err(fault @ Fault { cause: Cause::NoTable, .. }) => {
+        Err(error @ Fault { cause: Cause::NoTable, .. }) => {
             let names: Vec<String> = link.ask_for(Ask::Names).await.map_err(failed)?;
-            Err(unknown(fault, &relation.name, names.iter().map(String::as_str)))
+            Err(unknown(error, &relation.name, names.iter().map(String::as_str)))
         }
-        Err(fault) => Err(failed(fault)),
+        Err(error) => Err(failed(error)),
     }
 }
 
-/// A query that only picks rows gives them in the order of their records. Several threads would mix them.
+/// Returns whether the plan has no aggregate, sort or `DISTINCT`. Such a query returns rows in record order, so it must
+/// run on one partition.
 fn keeps_order(plan: &LogicalPlan) -> Result<bool> {
-    let walked = plan.apply_with_subqueries(|step| {
-        let mixes =
-            matches!(step, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_));
-        Ok(if mixes { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    let recursion = plan.apply_with_subqueries(|node| {
+        let reorders =
+            matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_));
+        Ok(if reorders { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
-    Ok(walked != TreeNodeRecursion::Stop)
+    Ok(recursion != TreeNodeRecursion::Stop)
 }
 
-/// A limit that has yet to be calculated counts as large.
+/// Returns whether any limit is too large for top-k aggregation. A limit that is not a literal counts as large.
 fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
-    let walked = plan.apply_with_subqueries(|step| {
-        let LogicalPlan::Limit(limit) = step else { return Ok(TreeNodeRecursion::Continue) };
+    let recursion = plan.apply_with_subqueries(|node| {
+        let LogicalPlan::Limit(limit) = node else { return Ok(TreeNodeRecursion::Continue) };
         Ok(match (limit.get_skip_type(), limit.get_fetch_type()) {
             (Ok(SkipType::Literal(skip)), Ok(FetchType::Literal(fetch)))
                 if skip.saturating_add(fetch.unwrap_or(0)) <= FIRST_GROUPS_MAX =>
@@ -151,7 +162,7 @@ fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
             _ => TreeNodeRecursion::Stop,
         })
     })?;
-    Ok(walked == TreeNodeRecursion::Stop)
+    Ok(recursion == TreeNodeRecursion::Stop)
 }
 
 fn description(schema: &Schema) -> Result<SendableRecordBatchStream> {
@@ -162,7 +173,7 @@ fn description(schema: &Schema) -> Result<SendableRecordBatchStream> {
 
 fn texts<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<SendableRecordBatchStream> {
     let batch = RecordBatch::try_from_iter(
-        columns.map(|(name, texts)| (name, Arc::new(StringArray::from(texts)) as ArrayRef)),
+        columns.map(|(name, values)| (name, Arc::new(StringArray::from(values)) as ArrayRef)),
     )?;
     Ok(Box::pin(MemoryStream::try_new(vec![batch.clone()], batch.schema(), None)?))
 }

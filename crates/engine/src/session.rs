@@ -1,4 +1,4 @@
-//! `Session`: the settings, functions and caches that all queries share. It knows no table and no store.
+//! The settings, functions and caches that all queries share. Tables and the object store are registered per query.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::link::Link;
 use crate::table::{EndsOnly, Pieces, STORE, Store};
 
 const SETTINGS: [(&str, &str); 8] = [
-    // `dialect` spells each name as its table does.
+    // `dialect` has already normalized the case of each identifier.
     ("sql_parser.enable_ident_normalization", "false"),
     ("sql_parser.collect_spans", "true"),
     ("sql_parser.default_null_ordering", "nulls_last"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
     ("execution.parquet.reorder_filters", "true"),
-    // The defaults of these two are made for far more memory.
+    // The defaults of the next two settings assume far more memory.
     ("execution.sort_spill_reservation_bytes", "1048576"),
     ("execution.sort_pushdown_buffer_capacity", "16777216"),
 ];
@@ -40,7 +40,8 @@ impl Session {
         for (name, value) in SETTINGS {
             config.options_mut().set(&format!("datafusion.{name}"), value)?;
         }
-        // The pool counts only sorts, joins and groups. It refuses those with a message before the kernel ends the process.
+        // The memory pool tracks only sorts, joins and aggregates. It fails those with a clean error before the process
+        // reaches the kernel's limit.
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_limit(memory, 0.75)
             .with_metadata_cache_limit(memory / 16)
@@ -62,16 +63,16 @@ impl Session {
     }
 
     pub(crate) fn function_names(&self) -> Vec<&str> {
-        let own = self
+        let registered = self
             .state
             .scalar_functions()
             .keys()
             .chain(self.state.aggregate_functions().keys())
             .chain(self.state.window_functions().keys());
-        own.map(String::as_str).chain(dialect::macro_names().map(|name| -> &str { name })).collect()
+        registered.map(String::as_str).chain(dialect::macro_names().map(|name| -> &str { name })).collect()
     }
 
-    /// Returns a context without tables, so that no query sees those of the client before.
+    /// Returns a context with an empty catalog, so that a query never sees the tables of an earlier client.
     pub(crate) fn context(&self, link: &Link) -> Result<SessionContext> {
         let config = self.state.config().clone().with_create_default_catalog_and_schema(true);
         let builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);

@@ -1,4 +1,4 @@
-//! `Threads`: those that work on queries, and the cores that the daemon lets them use.
+//! CPU affinity of the query threads, which the server can restrict to some of the cores.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -9,39 +9,49 @@ use rustix::thread::{CpuSet, gettid, sched_getaffinity, sched_setaffinity};
 use crate::link::locked;
 
 pub(crate) struct Threads {
-    /// The cores that the process began with.
+    /// The affinity mask that the process started with.
     allowed: CpuSet,
-    /// The threads, and the cores that they have now.
-    known: Mutex<(Vec<Pid>, CpuSet)>,
+    state: Mutex<AffinityState>,
+}
+
+struct AffinityState {
+    threads: Vec<Pid>,
+    /// The current affinity mask of all `threads`.
+    cores: CpuSet,
 }
 
 impl Threads {
     pub(crate) fn new() -> Threads {
-        // The system refuses an empty set, so threads keep their cores if it does not name them.
+        // If the mask cannot be read, it is empty. The kernel rejects an empty mask, so threads then keep their affinity.
         let allowed = sched_getaffinity(None).unwrap_or_default();
-        Threads { allowed, known: Mutex::new((Vec::new(), allowed)) }
+        Threads { allowed, state: Mutex::new(AffinityState { threads: Vec::new(), cores: allowed }) }
     }
 
     pub(crate) fn add_this_one(&self) {
-        let (threads, cores) = &mut *locked(&self.known);
-        threads.push(gettid());
-        let _keeps_its_cores = sched_setaffinity(None, cores);
+        let mut state = locked(&self.state);
+        state.threads.push(gettid());
+        let _best_effort = sched_setaffinity(None, &state.cores);
     }
 
-    /// Another process may get its number after its end.
+    /// Must be called before a thread exits, because another process may reuse its thread id.
     pub(crate) fn remove_this_one(&self) {
-        locked(&self.known).0.retain(|thread| *thread != gettid());
+        locked(&self.state).threads.retain(|thread| *thread != gettid());
     }
 
-    /// Keeps them to the allowed cores with these numbers, or gives them all. A sandbox may refuse that, and queries still work.
-    pub(crate) fn keep_to(&self, numbers: Option<&Range<usize>>) {
-        let mut wanted = self.allowed;
-        let others = (0..CpuSet::MAX_CPU).filter(|core| numbers.is_some_and(|own| !own.contains(core)));
-        others.for_each(|core| wanted.unset(core));
-        let (threads, cores) = &mut *locked(&self.known);
-        if std::mem::replace(cores, wanted) != wanted {
-            for thread in threads {
-                let _keeps_its_cores = sched_setaffinity(Some(*thread), &wanted);
+    /// Restricts all threads to the allowed cores within `cores`. `None` lifts the restriction. This is best effort: a
+    /// sandbox may reject the call, and queries still work.
+    pub(crate) fn keep_to(&self, cores: Option<&Range<usize>>) {
+        let mut mask = self.allowed;
+        if let Some(cores) = cores {
+            for core in (0..CpuSet::MAX_CPU).filter(|core| !cores.contains(core)) {
+                mask.unset(core);
+            }
+        }
+        let mut state = locked(&self.state);
+        if state.cores != mask {
+            state.cores = mask;
+            for thread in &state.threads {
+                let _best_effort = sched_setaffinity(Some(*thread), &mask);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Turns the body of a request into lines, each of which is a record.
+//! Converts a request body into newline-delimited records.
 
 use std::borrow::Cow;
 
@@ -11,32 +11,35 @@ use crate::packing::Packing;
 use crate::plain::are_lines;
 use crate::records::Records;
 
-/// Returns the records of a body, each on a line. A compressed body is recognised by its first bytes. A borrowed
-/// result is the whole body.
+/// Returns the records of a body, one per line. Compression is detected from the magic bytes. A borrowed result is
+/// always the whole, unchanged body.
 ///
 /// # Errors
-/// Those of [`Records`], and [`Error::TooLarge`] if the unpacked body or its records have more than `bytes_max`.
+/// The errors of [`Records`], and [`Error::TooLarge`] if the decompressed body or its records exceed `bytes_max`.
 pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
-    let unpacked = Packing::of(body).map(|packing| packing.unpack(body, bytes_max)).transpose()?;
-    let body = unpacked.map_or(Cow::Borrowed(body), Cow::Owned);
+    let body = match Packing::of(body) {
+        Some(compression) => Cow::Owned(compression.unpack(body, bytes_max)?),
+        None => Cow::Borrowed(body),
+    };
     if body.len() > bytes_max || !is_divided(&body, declared) {
         return divide(&body, declared, bytes_max).map(Cow::Owned);
     }
-    // The digest of an append with an idempotency key covers the last line feed too.
+    // Always end with a line feed, because the digest that deduplicates an idempotent append covers it.
     Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
 }
 
-/// Returns the elements of the batches in some lines, each on a line.
+/// Unwraps batches: each input line is a JSON object with an array at `path`, and each array element becomes an output
+/// line.
 ///
 /// # Errors
-/// [`Error::Broken`] if a line has no such batch; [`Error::TooLarge`] if the result has more than `bytes_max`.
-pub fn elements(lines: &[u8], each: &Each, bytes_max: usize) -> Result<Vec<u8>, Error> {
+/// [`Error::Broken`] if a line has no array at `path`; [`Error::TooLarge`] if the result exceeds `bytes_max`.
+pub fn elements(lines: &[u8], path: &Each, bytes_max: usize) -> Result<Vec<u8>, Error> {
     let mut records =
-        Records::open(lines, Format::JsonOrLines.into(), lines.len())?.unwrapping(each.clone(), bytes_max)?;
+        Records::open(lines, Format::JsonOrLines.into(), lines.len())?.unwrapping(path.clone(), bytes_max)?;
     write_all(&mut records, lines.len(), bytes_max)
 }
 
-/// Returns whether a body has a usual JSON record on each line already, so that nothing needs to be copied.
+/// Returns whether a body is already NDJSON that the fast path accepts, so that it can be used without copying.
 fn is_divided(body: &[u8], declared: Declared) -> bool {
     matches!(declared.format, Format::Json | Format::JsonOrLines | Format::Unknown)
         && declared.charset.is_none_or(|charset| charset == UTF_8)
@@ -45,26 +48,28 @@ fn is_divided(body: &[u8], declared: Declared) -> bool {
 }
 
 fn divide(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    // `Records` would unpack it again, and without a limit.
+    // `Records` would decompress the body a second time, without a size limit.
     if Packing::of(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
     }
     let mut records = Records::open(body, declared, bytes_max)?;
     if records.format() == Format::Csv {
+        // A first pass infers the column types from all rows.
         write_all(&mut records, 0, bytes_max)?;
         records = Records::open(body, declared, bytes_max)?.knowing(records.survey());
     }
     write_all(&mut records, body.len() + 1, bytes_max)
 }
 
-/// Adds a record to lines, so that a reader which accepts CRLF gets the same bytes back.
+/// Appends a record and a line ending. A record that ends in CR gets CRLF, so that a reader which strips CRLF gets the
+/// same bytes back.
 pub fn push_line(lines: &mut Vec<u8>, record: &[u8]) {
     lines.extend_from_slice(record);
     lines.extend_from_slice(if record.ends_with(b"\r") { b"\r\n" } else { b"\n" });
 }
 
-fn write_all(records: &mut Records<'_>, bytes_expected: usize, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    let mut lines = Vec::with_capacity(bytes_expected);
+fn write_all(records: &mut Records<'_>, capacity: usize, bytes_max: usize) -> Result<Vec<u8>, Error> {
+    let mut lines = Vec::with_capacity(capacity);
     while let Some(record) = records.next_record()? {
         if lines.len() + record.len() > bytes_max {
             return Err(Error::TooLarge(format!(

@@ -1,4 +1,4 @@
-//! `Bulk`: the documents in a request of Elasticsearch's clients, as lines for each stream.
+//! Parses Elasticsearch `_bulk` requests into one batch of records for each stream.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,64 +9,64 @@ use crate::json::one_object;
 use crate::parts::entries;
 use crate::text::push_text;
 
-/// The memory of an item and of its part of the answer, besides their texts.
+/// The estimated memory of an item and of its entry in the response, excluding their strings.
 const ITEM_BYTES: usize = 256;
 
-/// The most streams of one request. Each may have to be made, and waits for a sync of its own.
+/// The maximum number of streams in one request. Each stream may have to be created, and needs its own fsync.
 const STREAMS_MAX: usize = 256;
 
-/// The documents of a request.
+/// A parsed `_bulk` request.
 #[derive(Debug, Default)]
 pub struct Bulk {
-    /// What is to be appended.
+    /// The records to append, grouped by stream.
     pub batches: Vec<Batch>,
-    /// One for each action, in their order.
+    /// One item for each action, in request order.
     pub items: Vec<Item>,
-    /// The memory that all this takes, and its answer.
+    /// The estimated memory of the parsed request and of its response.
     pub bytes: usize,
-    /// The places of the batches, by their streams.
+    /// The index in `batches` for each stream name.
     places: HashMap<String, usize>,
 }
 
-/// The records for one stream. There may be none.
+/// The records for one stream. Empty if all of the stream's items were rejected.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// The index without its date. It may be no valid name.
+    /// The Elasticsearch index name without its date suffix. Not yet validated as a stream name.
     pub stream: String,
-    /// The records, each on a line.
+    /// The records, one per line.
     pub lines: Vec<u8>,
     records: u64,
 }
 
-/// One action.
+/// One action of a `_bulk` request.
 #[derive(Debug)]
 pub struct Item {
-    /// What it asks for.
+    /// The requested operation.
     pub action: Action,
-    /// Its index, with the date.
+    /// The Elasticsearch index name, including any date suffix.
     pub index: Arc<str>,
-    /// The id that the client has chosen, as JSON.
+    /// The client's `_id`, as a JSON string.
     pub id: Option<Vec<u8>>,
-    /// The place of its batch.
+    /// The position of the item's batch in [`Bulk::batches`].
     pub batch: usize,
-    /// The place of its record in that batch, or why it has none.
+    /// The position of the item's record in its batch, or the reason why the item was rejected.
     pub record: Result<u64, String>,
 }
 
-/// What an item asks for.
+/// The operation of a `_bulk` item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// To add a document.
+    /// Adds a document.
     Index,
-    /// The same.
+    /// Adds a document, exactly like `Index`.
     Create,
-    /// To change one, which is refused.
+    /// Changes a document. Always rejected.
     Update,
-    /// To remove one, which is refused.
+    /// Removes a document. Always rejected.
     Delete,
 }
 
-/// What the line of an action says.
+/// A parsed action line, which precedes its document.
 struct Head {
     action: Action,
     index: Arc<str>,
@@ -77,7 +77,7 @@ struct Head {
 impl Action {
     const ALL: [Action; 4] = [Action::Index, Action::Create, Action::Update, Action::Delete];
 
-    /// Returns its name in the protocol.
+    /// Returns the action's name in the protocol.
     pub fn name(self) -> &'static str {
         match self {
             Action::Index => "index",
@@ -89,41 +89,48 @@ impl Action {
 }
 
 impl Bulk {
-    /// Why a document is refused that asks for an ingest pipeline. That may have been meant to remove secrets.
+    /// The error message for a document that requests an ingest pipeline. Ignoring the pipeline would be unsafe,
+    /// because it may be meant to redact secrets.
     pub const NO_PIPELINE: &str = "Loghold runs no ingest pipeline: send the documents without one";
 
     /// Returns whether the settings of a template or an index name an ingest pipeline for its documents.
     pub fn sets_pipeline(settings: &[u8]) -> bool {
-        let names_one = |key: &str| {
+        let has_pipeline = |key: &str| {
             memchr::memmem::find_iter(settings, key).any(|at| {
-                let value = settings
-                    .get(at + key.len()..)
-                    .and_then(|rest| rest.trim_ascii_start().strip_prefix(b":"));
-                value
-                    .and_then(|value| value.trim_ascii_start().strip_prefix(b"\""))
-                    .is_some_and(|name| !name.starts_with(b"_none\""))
+                if let Some(rest) = settings.get(at + key.len()..)
+                    && let Some(value) = rest.trim_ascii_start().strip_prefix(b":")
+                    && let Some(name) = value.trim_ascii_start().strip_prefix(b"\"")
+                {
+                    !name.starts_with(b"_none\"")
+                } else {
+                    false
+                }
             })
         };
-        names_one("default_pipeline\"") || names_one("final_pipeline\"")
+        has_pipeline("default_pipeline\"") || has_pipeline("final_pipeline\"")
     }
 
-    /// Reads the body of `_bulk`. `index` is the one in the path.
+    /// Parses the body of a `_bulk` request. `index` is the default index from the URL path.
     ///
     /// # Errors
-    /// [`Error::Broken`] if the line of an action cannot be read; [`Error::TooLarge`] beyond `bytes_max` of memory.
+    /// [`Error::Broken`] if an action line is malformed; [`Error::TooLarge`] if the request needs more than `bytes_max`
+    /// of memory, or names too many streams.
     pub fn read(body: &[u8], index: Option<&str>, bytes_max: usize) -> Result<Bulk, Error> {
-        let (mut bulk, mut lines) =
-            (Bulk::default(), (1..).zip(body.split(|byte| *byte == b'\n')).peekable());
+        let mut bulk = Bulk::default();
+        let mut lines = (1..).zip(body.split(|byte| *byte == b'\n')).peekable();
         while let Some((number, line)) = lines.find(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {
-            let last = bulk.items.last().map(|item| &item.index);
-            let head = Head::read(line, index, last)
-                .map_err(|why| Error::Broken(format!("line {number}: {why}")))?;
-            let is_after_blank =
-                std::iter::from_fn(|| lines.next_if(|(_, line)| line.trim_ascii().is_empty())).count() > 0;
+            let previous_index = bulk.items.last().map(|item| &item.index);
+            let action_line = Head::read(line, index, previous_index)
+                .map_err(|reason| Error::Broken(format!("line {number}: {reason}")))?;
+            let mut is_after_blank = false;
+            while lines.next_if(|(_, line)| line.trim_ascii().is_empty()).is_some() {
+                is_after_blank = true;
+            }
             // A blank line stands for an empty document if the next action follows it.
             let is_document = |line: &[u8]| !is_after_blank || Head::read(line, Some(""), None).is_err();
-            let document = lines.next_if(|(_, line)| head.action != Action::Delete && is_document(line));
-            bulk.add(head, document.map_or(b"", |(_, line)| line));
+            let document =
+                lines.next_if(|(_, line)| action_line.action != Action::Delete && is_document(line));
+            bulk.add(action_line, document.map_or(b"", |(_, line)| line));
             if bulk.bytes > bytes_max {
                 return Err(Error::TooLarge(format!(
                     "the items of the request take more than {}",
@@ -139,49 +146,59 @@ impl Bulk {
         Ok(bulk)
     }
 
-    /// Reads the body of a request that has one document.
+    /// Parses the body of a single-document request.
     pub fn of_document(body: &[u8], index: &str, id: Option<&str>) -> Bulk {
-        let (mut bulk, id) = (Bulk::default(), id.map(|id| quoted(id.as_bytes())));
+        let mut bulk = Bulk::default();
+        let id = id.map(|id| quoted(id.as_bytes()));
         bulk.add(Head { action: Action::Index, index: index.into(), id, has_pipeline: false }, body);
         bulk
     }
 
     fn add(&mut self, Head { action, index, id, has_pipeline }: Head, document: &[u8]) {
         let stream = without_date(&index);
-        let place = self.places.get(stream).copied().unwrap_or_else(|| {
+        let batch_index = if let Some(&existing) = self.places.get(stream) {
+            existing
+        } else {
             self.places.insert(stream.to_owned(), self.batches.len());
             self.batches.push(Batch { stream: stream.to_owned(), ..Batch::default() });
             self.batches.len() - 1
-        });
-        let batch = self.batches.get_mut(place).expect("each place has its batch");
-        let before = batch.lines.len();
+        };
+        let batch = self.batches.get_mut(batch_index).expect("every indexed batch exists");
+        let len_before = batch.lines.len();
         let record = match action {
             Action::Update | Action::Delete => {
                 Err(format!("a stream only grows, so it takes no {}", action.name()))
             }
             _ if has_pipeline => Err(Bulk::NO_PIPELINE.to_owned()),
-            _ => one_object(document).map_err(|why| format!("the document cannot be read: {why}")).map(
-                |record| {
-                    let dated = (stream != &*index).then(|| quoted(index.as_bytes()));
-                    batch.push(&record, [(br#""_id":"#, id.as_deref()), (br#""_index":"#, dated.as_deref())])
-                },
-            ),
+            _ => match one_object(document) {
+                Ok(record) => {
+                    let dated_index = (stream != &*index).then(|| quoted(index.as_bytes()));
+                    Ok(batch.push(
+                        &record,
+                        [(br#""_id":"#, id.as_deref()), (br#""_index":"#, dated_index.as_deref())],
+                    ))
+                }
+                Err(error) => Err(format!("the document cannot be read: {error}")),
+            },
         };
-        let texts =
+        let string_bytes =
             index.len() + id.as_ref().map_or(0, Vec::len) + record.as_ref().err().map_or(0, String::len);
-        self.bytes += ITEM_BYTES + 2 * texts + batch.lines.len() - before;
-        self.items.push(Item { action, index, id, batch: place, record });
+        self.bytes += ITEM_BYTES + 2 * string_bytes + batch.lines.len() - len_before;
+        self.items.push(Item { action, index, id, batch: batch_index, record });
     }
 }
 
 impl Batch {
-    /// Adds an object with further entries, and returns its place.
-    fn push(&mut self, object: &[u8], more: [(&[u8], Option<&[u8]>); 2]) -> u64 {
+    /// Appends a JSON object, extended by those `extra_fields` that have a value. Returns the record's position in the
+    /// batch.
+    fn push(&mut self, object: &[u8], extra_fields: [(&[u8], Option<&[u8]>); 2]) -> u64 {
         let start = self.lines.len();
         self.lines.extend_from_slice(object.strip_suffix(b"}").unwrap_or(object).trim_ascii_end());
-        for (key, value) in more {
+        for (key, value) in extra_fields {
             if let Some(value) = value {
-                self.lines.extend((self.lines.len() > start + 1).then_some(b','));
+                if self.lines.len() > start + 1 {
+                    self.lines.push(b',');
+                }
                 self.lines.extend_from_slice(key);
                 self.lines.extend_from_slice(value);
             }
@@ -193,18 +210,27 @@ impl Batch {
 }
 
 impl Head {
-    /// Most items have the index of the last one, and share its text.
-    fn read(line: &[u8], of_path: Option<&str>, last: Option<&Arc<str>>) -> Result<Head, String> {
-        let wrong = || {
+    /// Parses an action line. Most items have the same index as the previous item, and share its allocation.
+    fn read(
+        line: &[u8],
+        default_index: Option<&str>,
+        previous_index: Option<&Arc<str>>,
+    ) -> Result<Head, String> {
+        let malformed = || {
             r#"expected an action such as {"index":{"_index":"logs"}}, and its document in the next line"#
                 .to_owned()
         };
-        let line = one_object(line).map_err(|_| wrong())?;
-        // winston-elasticsearch counts its attempts beside the action.
-        let mut all = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
-        let entry = all.next().filter(|_| all.next().is_none()).ok_or_else(wrong)?;
-        let action = Action::ALL.into_iter().find(|action| entry.is(action.name())).ok_or_else(wrong)?;
-        let (mut index, mut id, mut has_pipeline) = (None, None, false);
+        let line = one_object(line).map_err(|_| malformed())?;
+        // Only entries with an object count, because winston-elasticsearch adds an `attempts` number next to the action.
+        let mut objects = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
+        let entry = objects.next().ok_or_else(malformed)?;
+        if objects.next().is_some() {
+            return Err(malformed());
+        }
+        let action = Action::ALL.into_iter().find(|action| entry.is(action.name())).ok_or_else(malformed)?;
+        let mut index = None;
+        let mut id = None;
+        let mut has_pipeline = false;
         for part in entries(entry.value).filter(|part| part.value != b"null") {
             if part.is("_index") {
                 index = Some(serde_json::from_slice::<String>(part.value).map_err(|_| "_index is no text")?);
@@ -218,8 +244,11 @@ impl Head {
             has_pipeline |= part.is("pipeline") && !matches!(part.value, br#""_none""# | br#""""#);
         }
         let index =
-            index.as_deref().or(of_path).ok_or("the action has no _index, and the path names none")?;
-        let index = last.filter(|last| ***last == *index).map_or_else(|| index.into(), Arc::clone);
+            index.as_deref().or(default_index).ok_or("the action has no _index, and the path names none")?;
+        let index = match previous_index {
+            Some(previous) if **previous == *index => Arc::clone(previous),
+            _ => index.into(),
+        };
         Ok(Head { action, index, id, has_pipeline })
     }
 }
@@ -230,12 +259,13 @@ fn quoted(text: &[u8]) -> Vec<u8> {
     json
 }
 
-/// Removes an ending such as `-2026.03.01`, `_2026-03`, `-20260301` or `-2026.03.01-000001`. A year alone stays.
+/// Strips a date suffix such as `-2026.03.01`, `_2026-03`, `-20260301` or `-2026.03.01-000001`. A year alone is kept.
 fn without_date(index: &str) -> &str {
-    const MARKS: [char; 3] = ['-', '.', '_'];
-    let is_date = |ending: &str| {
-        let mut parts =
-            ending.split(MARKS).map(|part| part.bytes().all(|byte| byte.is_ascii_digit()).then_some(part));
+    const SEPARATORS: [char; 3] = ['-', '.', '_'];
+    let is_date = |suffix: &str| {
+        let mut parts = suffix
+            .split(SEPARATORS)
+            .map(|part| part.bytes().all(|byte| byte.is_ascii_digit()).then_some(part));
         let Some(Some(first)) = parts.next() else { return false };
         let lengths: Option<Vec<usize>> = parts.map(|part| part.map(str::len)).take(5).collect();
         let is_month = |digits: Option<&str>| digits.is_some_and(|digits| ("01"..="12").contains(&digits));
@@ -246,10 +276,10 @@ fn without_date(index: &str) -> &str {
                 _ => false,
             }
     };
-    // No date is longer than this, so a long name is not searched.
+    // A date suffix has at most 24 bytes, so only the end of a long name is searched.
     let from = index.len().saturating_sub(24).max(1);
-    let mut marks = index.rmatch_indices(MARKS).take_while(|(at, _)| *at >= from);
-    marks
+    let mut separators = index.rmatch_indices(SEPARATORS).take_while(|(at, _)| *at >= from);
+    separators
         .find(|(at, _)| index.get(at + 1..).is_some_and(is_date))
         .map_or(index, |(at, _)| index.split_at(at).0)
 }

@@ -1,4 +1,4 @@
-//! `Each`: the place of a batch within the object that wraps it. Each element of the batch becomes a record.
+//! Unwraps batches: finds an array within a wrapper object, and turns each of its elements into a record.
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
@@ -6,25 +6,26 @@ use std::str::FromStr;
 use crate::error::{Error, size};
 use crate::parts::{self, entries};
 
-/// The key under which each record has the wrapper's other keys.
+/// The key under which each record gets the wrapper's remaining fields.
 const WRAPPER: &[u8] = br#""_wrapper":"#;
 
-/// The most keys of a path, and the most that a refusal names.
+/// The maximum number of keys in a path, and of keys listed in an error message.
 const KEYS_MAX: usize = 8;
 
-/// The keys that lead to an array, such as `Records` or `data.items`. A key with a dot stands in double quotes.
+/// The path to the array within a wrapper object, such as `Records` or `data.items`. A key that contains a dot needs
+/// double quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Each(Vec<String>);
 
-/// Makes the records of one wrapper after the other.
+/// Produces the records of successive wrapper objects.
 #[derive(Debug)]
 pub(crate) struct Unwrapper {
     each: Each,
     record_bytes_max: usize,
-    /// The array of the present wrapper, and how many of its bytes are left.
+    /// The current wrapper's array, and the number of its bytes that are still unread.
     array: Vec<u8>,
     left: usize,
-    /// The wrapper without that array. It is empty if nothing else is in it.
+    /// The current wrapper without its array. Empty if the wrapper has no other fields.
     others: Vec<u8>,
     record: Vec<u8>,
 }
@@ -33,23 +34,27 @@ impl FromStr for Each {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Each, String> {
-        let wrong =
+        let invalid =
             || format!("it is no path of up to {KEYS_MAX} keys, such as Records, data.items or \"a.b\"");
-        // People write the path as jq does.
+        // Accept jq syntax too, as in `.items[]`.
         let text = text.strip_prefix('.').unwrap_or(text);
-        let (mut keys, mut rest) = (Vec::new(), text.strip_suffix("[]").unwrap_or(text));
+        let mut keys = Vec::new();
+        let mut rest = text.strip_suffix("[]").unwrap_or(text);
         while keys.len() < KEYS_MAX {
             let (key, after) = match rest.strip_prefix('"') {
-                Some(quoted) => quoted.split_once('"').ok_or_else(wrong)?,
+                Some(quoted) => quoted.split_once('"').ok_or_else(invalid)?,
                 None => rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len())),
             };
-            keys.push(Some(key.to_owned()).filter(|key| !key.is_empty()).ok_or_else(wrong)?);
+            if key.is_empty() {
+                return Err(invalid());
+            }
+            keys.push(key.to_owned());
             if after.is_empty() {
                 return Ok(Each(keys));
             }
-            rest = after.strip_prefix('.').ok_or_else(wrong)?;
+            rest = after.strip_prefix('.').ok_or_else(invalid)?;
         }
-        Err(wrong())
+        Err(invalid())
     }
 }
 
@@ -60,22 +65,28 @@ impl Display for Each {
 }
 
 impl Unwrapper {
-    pub(crate) fn new(each: Each, record_bytes_max: usize) -> Unwrapper {
-        let (array, left, others, record) = Default::default();
-        Unwrapper { each, record_bytes_max, array, left, others, record }
+    pub(crate) fn new(path: Each, record_bytes_max: usize) -> Unwrapper {
+        Unwrapper {
+            each: path,
+            record_bytes_max,
+            array: Vec::new(),
+            left: 0,
+            others: Vec::new(),
+            record: Vec::new(),
+        }
     }
 
-    /// Takes the next wrapper.
+    /// Starts on the next wrapper object.
     pub(crate) fn begin(&mut self, wrapper: &[u8]) -> Result<(), Error> {
         self.others.clear();
         let array = take_out(wrapper, &self.each.0, &mut self.others)
-            .map_err(|why| Error::Broken(format!("there is no array at {}: {why}", self.each)))?;
+            .map_err(|reason| Error::Broken(format!("there is no array at {}: {reason}", self.each)))?;
         array.clone_into(&mut self.array);
         self.left = array.strip_prefix(b"[").map_or(0, <[u8]>::len);
         Ok(())
     }
 
-    /// Makes the next record of the present wrapper. Returns false if it has no more.
+    /// Builds the next record of the current wrapper. Returns `false` when its array is exhausted.
     pub(crate) fn advance(&mut self) -> Result<bool, Error> {
         let mut rest = self.array.get(self.array.len() - self.left..).unwrap_or_default();
         let Some(element) = parts::next(&mut rest) else { return Ok(false) };
@@ -86,7 +97,9 @@ impl Unwrapper {
             _ => self.record.extend([br#"{"value":"#, element].concat()),
         }
         if !self.others.is_empty() {
-            self.record.extend((self.record.len() > 1).then_some(b','));
+            if self.record.len() > 1 {
+                self.record.push(b',');
+            }
             self.record.extend_from_slice(WRAPPER);
             self.record.extend_from_slice(&self.others);
         }
@@ -103,15 +116,17 @@ impl Unwrapper {
     }
 }
 
-/// Returns the array at a path, or null, and adds what remains of the object to `others`.
+/// Returns the array (or null) at `path`, and appends the rest of the object to `others`.
 fn take_out<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> Result<&'a [u8], String> {
     let Some((key, below)) = path.split_first() else {
-        // Go writes an empty batch as null.
-        return Some(value)
-            .filter(|value| value.starts_with(b"[") || *value == b"null")
-            .ok_or_else(|| "its value is something else".to_owned());
+        // Go serializes a nil slice as null, so null counts as an empty batch.
+        if value.starts_with(b"[") || value == b"null" {
+            return Ok(value);
+        }
+        return Err("its value is something else".to_owned());
     };
-    let (mut found, start) = (None, others.len());
+    let mut found = None;
+    let start = others.len();
     for entry in entries(value) {
         let before = others.len();
         others.push(if before == start { b'{' } else { b',' });
@@ -127,7 +142,9 @@ fn take_out<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> Resul
             others.truncate(before);
         }
     }
-    others.extend((others.len() > start).then_some(b'}'));
+    if others.len() > start {
+        others.push(b'}');
+    }
     found.ok_or_else(|| {
         let short = entries(value).filter(|entry| entry.key.len() <= 64).take(KEYS_MAX);
         let keys: Vec<_> = short.map(|entry| String::from_utf8_lossy(entry.key)).collect();

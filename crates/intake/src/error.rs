@@ -1,38 +1,38 @@
-//! `Error`: why input gives no records.
+//! The errors and shared messages of this crate.
 
 use std::fmt::{self, Display, Formatter};
 
-/// Why input gives no records. Each kind has a message for the sender.
+/// The reason why input cannot be converted into records. Each variant holds a message for the sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// The input is not what its format asks for. The message names the place.
+    /// The input is not valid in its format. The message gives the position.
     Broken(String),
-    /// The input has a format, a compression or an encoding that cannot be read.
+    /// The input's format, compression or encoding is not supported.
     Unsupported(String),
-    /// A record or a body is beyond its limit.
+    /// A record or a body exceeds its size limit.
     TooLarge(String),
-    /// The input could not be read or unpacked.
+    /// Reading or decompressing the input failed.
     Unreadable(String),
 }
 
 impl Display for Error {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let (Error::Broken(text)
-        | Error::Unsupported(text)
-        | Error::TooLarge(text)
-        | Error::Unreadable(text)) = self;
-        out.write_str(text)
+        let (Error::Broken(message)
+        | Error::Unsupported(message)
+        | Error::TooLarge(message)
+        | Error::Unreadable(message)) = self;
+        out.write_str(message)
     }
 }
 
 impl std::error::Error for Error {}
 
-/// Returns a limit as a message shows it.
+/// Formats a size limit for an error message.
 pub(crate) fn size(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
 }
 
-/// Returns the note about the first record with bytes that are no character.
+/// Returns the warning about the first line with invalid UTF-8.
 pub(crate) fn not_utf8(line: u64) -> String {
     format!(
         "line {line} is the first with bytes that are no UTF-8: the table shows U+FFFD for them, and keeps them in _raw"

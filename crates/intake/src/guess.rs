@@ -1,4 +1,4 @@
-//! Recognises the encoding and the format of input by its beginning.
+//! Detects the encoding and the format of input from its first bytes.
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 
@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::json::Json;
 use crate::window::{BYTES_USUAL, Window};
 
-/// Files that people try to send, by their first bytes, with what to do instead.
+/// The magic bytes of unsupported formats that people commonly send, each with advice for the error message.
 const FOREIGN: [(&[u8], &str); 9] = [
     (b"PK\x03\x04", "a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
@@ -19,7 +19,8 @@ const FOREIGN: [(&[u8], &str); 9] = [
     (b"<?xml", "XML: convert it to JSON"),
 ];
 
-/// Binary formats have a zero in their first line, or several among so many bytes. Text may have a stray one.
+/// How many bytes are checked for binary content. Input counts as binary if its first line has a NUL, or if these bytes
+/// have more than two. Text may have a stray NUL.
 const BINARY_BYTES_MAX: usize = 512;
 
 /// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
@@ -31,24 +32,26 @@ pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Fails if decoded input is no text.
+/// Fails if the decoded input is binary, or in a known unsupported format.
 pub(crate) fn expect_text(head: &[u8]) -> Result<(), Error> {
     let head = head.get(..BINARY_BYTES_MAX).unwrap_or(head);
     let is_binary = memchr::memchr2(0, b'\n', head).is_some_and(|first| head.get(first) == Some(&0))
         || memchr::memchr_iter(0, head).count() > 2;
-    let known = FOREIGN.iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, what)| *what);
-    match known.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
-        Some(what) => Err(Error::Unsupported(format!("the input is {what}"))),
+    let recognized =
+        FOREIGN.iter().find(|(magic, _)| head.starts_with(magic)).map(|(_, description)| *description);
+    match recognized.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
+        Some(description) => Err(Error::Unsupported(format!("the input is {description}"))),
         None => Ok(()),
     }
 }
 
-/// Returns whether there is a whole line that is not blank.
+/// Returns whether `head` has a complete line that is not blank.
 pub(crate) fn has_line(head: &[u8]) -> bool {
     head.trim_ascii_start().contains(&b'\n')
 }
 
-/// Returns whether text is meant as JSON. Lines of logs also begin with brackets: `[INFO] ready`.
+/// Returns whether the input is meant to be JSON. A leading bracket is not enough, because log lines such as `[INFO]
+/// ready` have one too.
 pub(crate) fn is_json(head: &[u8]) -> bool {
     let head = head.trim_ascii_start();
     let second = head.get(1..).unwrap_or_default().trim_ascii_start().first();
@@ -56,12 +59,13 @@ pub(crate) fn is_json(head: &[u8]) -> bool {
         (Some(b'{'), Some(b'"' | b'}') | None) | (Some(b'['), Some(b'{') | None) | (Some(0x1e), _) => true,
         (Some(b'['), _) => {
             let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
-            let (mut window, mut json) = (Window::new(Box::new(line), 2 * BYTES_USUAL), Json::default());
+            let mut window = Window::new(Box::new(line), 2 * BYTES_USUAL);
+            let mut json = Json::default();
             loop {
                 match json.next(&mut window) {
                     Ok(Some(_)) => {}
                     Ok(None) => return true,
-                    // The array goes on in the next line.
+                    // An error at the very end of the line means that the array continues on the next line.
                     Err(_) => return window.peek().is_none(),
                 }
             }

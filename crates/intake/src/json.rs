@@ -1,4 +1,5 @@
-//! `Json`: divides JSON into records. Each value at the top is one, and an array there gives one for each element.
+//! Splits JSON into records. Each top-level value is a record, except that a top-level array yields one for each
+//! element.
 
 use std::borrow::Cow;
 
@@ -15,16 +16,23 @@ const RECORD_SEPARATOR: u8 = 0x1e;
 #[derive(Debug, Default)]
 pub(crate) struct Json {
     place: Place,
-    /// The number of values at the top that have begun.
+    /// The number of top-level values started so far.
     values: u64,
-    /// Whether an array at the top had an element that is no object.
+    /// Whether a top-level array had an element that is not an object.
     has_bare_element: bool,
-    /// The line on which the last value at the top ended, and whether that value ended with a bracket.
-    last: Option<(u64, bool)>,
-    /// The first line with bytes that are no UTF-8. Its record keeps them.
+    /// The end of the previous top-level value.
+    last: Option<ValueEnd>,
+    /// The first line with invalid UTF-8. The record keeps those bytes unchanged.
     pub(crate) first_not_utf8: Option<u64>,
     closers: Vec<u8>,
     compacted: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ValueEnd {
+    line: u64,
+    /// Whether the value ended with `}` or `]`.
+    has_bracket: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,12 +46,13 @@ enum Place {
 impl Json {
     pub(crate) fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
         if !self.find_record(window)? {
-            return window.expect_sound(0).map(|()| None);
+            window.expect_sound(0)?;
+            return Ok(None);
         }
         window.begin();
         let line = window.line();
-        let plain_len = object_len(window.ahead());
-        match plain_len {
+        let fast_path_len = object_len(window.ahead());
+        match fast_path_len {
             Some(len) => window.advance(len),
             None => pass_value(window, &mut self.closers).map_err(|expected| broken(window, expected))?,
         }
@@ -57,9 +66,9 @@ impl Json {
             self.first_not_utf8 = Some(line + memchr::memchr_iter(b'\n', before).count() as u64);
         }
         if self.place == Place::Top {
-            self.last = Some((window.line(), record.ends_with(b"}")));
+            self.last = Some(ValueEnd { line: window.line(), has_bracket: record.ends_with(b"}") });
         }
-        if plain_len.is_some() || memchr::memchr2(b'\n', b'\r', record).is_none() {
+        if fast_path_len.is_some() || memchr::memchr2(b'\n', b'\r', record).is_none() {
             return Ok(Some(record));
         }
         compact(record, &mut self.compacted);
@@ -73,31 +82,32 @@ impl Json {
             match (self.place, next) {
                 (Place::Top, None) => return Ok(false),
                 (Place::Top, Some(RECORD_SEPARATOR)) => window.advance(1),
-                // Files that were joined have a mark at each joint.
+                // Concatenated files may have a byte order mark at the start of each part.
                 (Place::Top, Some(0xef))
                     if window.look(|ahead| ahead.len() >= 3).starts_with(BYTE_ORDER_MARK) =>
                 {
                     window.advance(BYTE_ORDER_MARK.len());
                 }
                 (Place::Top, Some(first)) => {
-                    // Otherwise the text `2024 10` or `007` would pass as several numbers.
-                    let is_joined = |(line, has_bracket): (u64, bool)| {
-                        line == window.line() && !(has_bracket && matches!(first, b'{' | b'['))
-                    };
-                    if self.last.is_some_and(is_joined) {
+                    // Only objects and arrays may share a line. Otherwise `2024 10` or `007` would parse as several numbers.
+                    if let Some(previous) = self.last
+                        && previous.line == window.line()
+                        && !(previous.has_bracket && matches!(first, b'{' | b'['))
+                    {
                         return Err(broken(window, "the end of the line"));
                     }
                     self.values += 1;
-                    if first != b'[' {
-                        return self.expect_batches(window).map(|()| true);
-                    }
                     self.expect_batches(window)?;
+                    if first != b'[' {
+                        return Ok(true);
+                    }
                     window.advance(1);
                     self.place = Place::FirstElement;
                 }
                 (_, Some(b']')) => {
                     window.advance(1);
-                    (self.place, self.last) = (Place::Top, Some((window.line(), true)));
+                    self.place = Place::Top;
+                    self.last = Some(ValueEnd { line: window.line(), has_bracket: true });
                 }
                 (Place::FirstElement, _) => return self.begin_element(window),
                 (Place::LaterElement, Some(b',')) => {
@@ -112,10 +122,12 @@ impl Json {
     fn begin_element(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         self.place = Place::LaterElement;
         self.has_bare_element |= drop_blanks(window).is_some_and(|first| !matches!(first, b'{' | b']'));
-        self.expect_batches(window).map(|()| true)
+        self.expect_batches(window)?;
+        Ok(true)
     }
 
-    /// Fails for lines such as `[1,"a"]`. Each is probably a row, which must not fall apart into its cells.
+    /// Rejects input with several top-level values if one is an array of non-objects, such as `[1,"a"]`. Each such
+    /// array is probably a row, and must not be split into one record per cell.
     fn expect_batches(&self, window: &Window<'_>) -> Result<(), Error> {
         if self.has_bare_element && self.values > 1 {
             return Err(Error::Broken(format!(
@@ -128,13 +140,14 @@ impl Json {
     }
 }
 
-/// Returns the record of bytes that have to be exactly one object.
+/// Parses bytes that must be exactly one JSON object, and returns it as a single-line record.
 pub(crate) fn one_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii();
     if object_len(bytes) == Some(bytes.len()) {
         return Ok(bytes.into());
     }
-    let (mut window, mut json) = (Window::new(Box::new(bytes), bytes.len()), Json::default());
+    let mut window = Window::new(Box::new(bytes), bytes.len());
+    let mut json = Json::default();
     let first = if bytes.starts_with(b"{") { json.next(&mut window)?.map(<[u8]>::to_vec) } else { None };
     match first {
         Some(record) if json.next(&mut window)?.is_none() => Ok(record.into()),
@@ -142,7 +155,7 @@ pub(crate) fn one_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     }
 }
 
-/// Returns the next byte that is no white space, and keeps nothing before it in memory.
+/// Skips whitespace without keeping it in the buffer, and peeks at the next byte.
 pub(crate) fn drop_blanks(window: &mut Window<'_>) -> Option<u8> {
     loop {
         window.begin();
@@ -164,10 +177,12 @@ fn broken(window: &mut Window<'_>, expected: Expected) -> Error {
         Some(byte @ b' '..=b'~') => format!("`{}`", char::from(byte)),
         Some(byte) => format!("the byte {byte:#04x}"),
     };
-    let (line, column) = (window.line(), window.column());
-    window.expect_sound(0).err().unwrap_or_else(|| {
-        Error::Broken(format!(
-            "line {line}, column {column}: the JSON is broken: expected {expected}, found {found}"
-        ))
-    })
+    if let Err(error) = window.expect_sound(0) {
+        return error;
+    }
+    let line = window.line();
+    let column = window.column();
+    Error::Broken(format!(
+        "line {line}, column {column}: the JSON is broken: expected {expected}, found {found}"
+    ))
 }

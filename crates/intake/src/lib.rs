@@ -1,7 +1,7 @@
-//! Turns JSON, CSV and text, as people and programs send them, into records. Pure: it reads only what it is given.
+//! Parses JSON, CSV and plain text into records. This crate does no I/O except on the readers that it is given.
 //!
-//! [`Records`] reads a file or a pipe in bounded memory, and [`lines`] reads the body of a request. No record
-//! contains a line feed.
+//! [`Records`] streams a file or a pipe in bounded memory, and [`lines`] converts a request body. No record contains a
+//! line feed.
 //!
 //! ```
 //! let lines = intake::lines(b"[{\"a\": 1},\n {\"a\":\n 2.50}]", intake::Format::Json.into(), 1024)?;

@@ -1,4 +1,4 @@
-//! `Media`: what the media type of a request says about its body.
+//! Maps a request's `Content-Type` to the format of its body.
 
 use encoding_rs::{Encoding, UTF_8};
 
@@ -8,31 +8,32 @@ use crate::format::{Declared, Format};
 const ACCEPTED: &str = "application/json, application/x-ndjson, text/csv, text/plain, or \
                         application/octet-stream for one record of bytes";
 
-/// What a body is, by its media type.
+/// The kind of request body that a media type declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Media {
-    /// One record of bytes.
+    /// The whole body is one binary record.
     Whole,
-    /// Records that each follow their length.
+    /// Length-prefixed binary records.
     Frames,
-    /// Text, which [`lines`](crate::lines) divides.
+    /// Text, which [`lines`](crate::lines) splits into records.
     Text(Declared),
 }
 
 impl Media {
-    /// Reads the value of `Content-Type`. An empty one stands for a request without that header.
+    /// Parses a `Content-Type` value. Pass an empty string if the header is absent.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for a type or a character set that would be misread.
+    /// [`Error::Unsupported`] for an unsupported media type or charset.
     pub fn parse(content_type: &str) -> Result<Media, Error> {
-        let given = content_type.to_ascii_lowercase();
-        let mut parts = given.split(';').map(str::trim);
+        let lowercase = content_type.to_ascii_lowercase();
+        let mut parts = lowercase.split(';').map(str::trim);
         let kind = parts.next().unwrap_or_default();
         let (family, name) = kind.split_once('/').unwrap_or((kind, ""));
         let format = match (family, name.strip_prefix("x-").unwrap_or(name)) {
             ("application", "octet-stream") => return Ok(Media::Whole),
             ("application", "loghold-records") => return Ok(Media::Frames),
-            // Clients choose the first types by themselves, so those say nothing about the body.
+            // HTTP clients send no type, a form type or a compression type by default. Those say nothing about the
+            // body, so assume JSON.
             ("", "")
             | ("application", "www-form-urlencoded" | "gzip" | "zstd")
             | (
@@ -52,7 +53,7 @@ impl Media {
         let mut charset = None;
         for (name, value) in parts.filter_map(|part| part.split_once('=')) {
             match (name.trim(), value.trim().trim_matches('"')) {
-                // Clients that name ASCII often send UTF-8, which includes it.
+                // Clients that declare ASCII often send UTF-8, which is a superset of it.
                 ("charset", "us-ascii" | "ascii") => {}
                 ("charset", label) => {
                     let unknown =

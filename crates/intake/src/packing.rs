@@ -1,4 +1,4 @@
-//! `Packing`: the compressions that are undone.
+//! Detects and decompresses gzip, Zstandard and deflate input.
 
 use std::io::{self, Read};
 
@@ -9,22 +9,25 @@ use crate::error::{Error, size};
 /// How input is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packing {
-    /// One or more members of gzip.
+    /// One or more gzip members.
     Gzip,
-    /// One or more frames of Zstandard.
+    /// One or more Zstandard frames.
     Zstd,
-    /// The format of zlib, which HTTP and gRPC call `deflate`.
+    /// The zlib format, which HTTP and gRPC call `deflate`.
     Deflate,
 }
 
-/// Names the compression in the errors of a decoder.
-struct Unpacking<R>(R, &'static str);
+/// Wraps a decoder, and adds the codec's name to its errors.
+struct Unpacking<R> {
+    decoder: R,
+    codec: &'static str,
+}
 
 impl Packing {
-    /// Reads the items of `Content-Encoding`, in lower case. `None` means that the body is not compressed.
+    /// Parses the lowercase items of `Content-Encoding`. `None` means that the body is not compressed.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for another compression, or for several.
+    /// [`Error::Unsupported`] for an unknown coding, or for more than one.
     pub fn parse(codings: &[String]) -> Result<Option<Packing>, Error> {
         let codings: Vec<&str> =
             codings.iter().map(String::as_str).filter(|name| *name != "identity").collect();
@@ -40,50 +43,51 @@ impl Packing {
         }
     }
 
-    /// Recognises a compression by its first bytes. No text begins with them.
+    /// Detects gzip or Zstandard from the magic bytes, with which no text starts.
     pub fn of(head: &[u8]) -> Option<Packing> {
         match head {
             [0x1f, 0x8b, ..] => Some(Packing::Gzip),
-            // The second pattern is a frame that decoders skip, which pzstd writes first.
+            // The second pattern is a skippable frame, which pzstd writes first.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Some(Packing::Zstd),
             _ => None,
         }
     }
 
-    /// Unpacks a body, and stops as soon as it is beyond `bytes_max`.
+    /// Decompresses a body. Stops as soon as the output exceeds `bytes_max`, which defuses decompression bombs.
     ///
     /// # Errors
-    /// [`Error::TooLarge`]; [`Error::Unreadable`] if the body is damaged, or not compressed in this way.
+    /// [`Error::TooLarge`] beyond `bytes_max`; [`Error::Unreadable`] if the body is corrupt, or uses another codec.
     pub fn unpack(self, body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
-        let mut plain = Vec::new();
+        let mut output = Vec::new();
         if !body.is_empty() {
             let mut reader = self.reader(body)?.take((bytes_max as u64).saturating_add(1));
-            reader.read_to_end(&mut plain).map_err(|error| Error::Unreadable(error.to_string()))?;
+            reader.read_to_end(&mut output).map_err(|error| Error::Unreadable(error.to_string()))?;
         }
-        if plain.len() > bytes_max {
+        if output.len() > bytes_max {
             return Err(Error::TooLarge(format!("the body unpacks to more than {}", size(bytes_max))));
         }
-        Ok(plain)
+        Ok(output)
     }
 
-    pub(crate) fn reader<'a>(self, packed: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Error> {
+    pub(crate) fn reader<'a>(self, compressed: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Error> {
         Ok(match self {
-            Packing::Gzip => Box::new(Unpacking(MultiGzDecoder::new(packed), "gzip")),
-            Packing::Deflate => Box::new(Unpacking(ZlibDecoder::new(packed), "deflate")),
+            Packing::Gzip => Box::new(Unpacking { decoder: MultiGzDecoder::new(compressed), codec: "gzip" }),
+            Packing::Deflate => {
+                Box::new(Unpacking { decoder: ZlibDecoder::new(compressed), codec: "deflate" })
+            }
             Packing::Zstd => {
                 let decoder =
-                    zstd::Decoder::new(packed).map_err(|error| Error::Unreadable(error.to_string()))?;
-                Box::new(Unpacking(decoder, "zstd"))
+                    zstd::Decoder::new(compressed).map_err(|error| Error::Unreadable(error.to_string()))?;
+                Box::new(Unpacking { decoder, codec: "zstd" })
             }
         })
     }
 }
 
 impl<R: Read> Read for Unpacking<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let named = |error: io::Error| {
-            io::Error::new(error.kind(), format!("the {} data cannot be unpacked: {error}", self.1))
-        };
-        self.0.read(into).map_err(named)
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.decoder.read(buffer).map_err(|error| {
+            io::Error::new(error.kind(), format!("the {} data cannot be unpacked: {error}", self.codec))
+        })
     }
 }

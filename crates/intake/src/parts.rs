@@ -1,12 +1,12 @@
-//! Finds the parts of a JSON value without reading them, so that each keeps its bytes. The value has to be sound, as a record
-//! is. Otherwise the parts are wrong, but nothing worse happens.
+//! Zero-copy iteration over the entries and elements of raw JSON, each of which keeps its exact bytes. The input must
+//! be valid JSON, as a record is. Invalid input yields wrong slices, but never a panic.
 
-/// An entry of an object.
+/// A key-value pair of a JSON object.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// Its key as it is written, with the quotes.
+    /// The raw key, including its quotes.
     pub key: &'a [u8],
-    /// Its value as it is written.
+    /// The raw value.
     pub value: &'a [u8],
 }
 
@@ -23,38 +23,40 @@ pub fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 impl Entry<'_> {
-    /// Returns whether it has this key, however that is escaped.
+    /// Returns whether the entry's key equals `key` after unescaping.
     pub fn is(&self, key: &str) -> bool {
         if self.key.contains(&b'\\') {
-            return serde_json::from_slice::<String>(self.key).is_ok_and(|own| own == key);
+            return serde_json::from_slice::<String>(self.key).is_ok_and(|unescaped| unescaped == key);
         }
         self.key.get(1..self.key.len().saturating_sub(1)) == Some(key.as_bytes())
     }
 }
 
-/// Takes the next key or value off the inside of an object or an array. `None` at its closing bracket.
+/// Splits the next key or value off `rest`, which is the inside of an object or an array. Returns `None` at the closing
+/// bracket.
 pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let is_between = |byte: &u8| matches!(byte, b',' | b':') || byte.is_ascii_whitespace();
-    let from = rest.get(rest.iter().position(|byte| !is_between(byte))?..)?;
+    let is_separator = |byte: &u8| matches!(byte, b',' | b':') || byte.is_ascii_whitespace();
+    let from = rest.get(rest.iter().position(|byte| !is_separator(byte))?..)?;
     let len = match from.first()? {
         b'}' | b']' => return None,
         b'"' => text_end(from, 0)?,
         b'{' | b'[' => nested_end(from)?,
-        _ => from.iter().position(|byte| is_between(byte) || matches!(byte, b'}' | b']'))?,
+        _ => from.iter().position(|byte| is_separator(byte) || matches!(byte, b'}' | b']'))?,
     };
-    let part;
-    (part, *rest) = from.split_at_checked(len)?;
-    Some(part)
+    let (token, after) = from.split_at_checked(len)?;
+    *rest = after;
+    Some(token)
 }
 
 fn nested_end(from: &[u8]) -> Option<usize> {
-    let (mut at, mut open) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     loop {
         match from.get(at)? {
             b'"' => at = text_end(from, at)? - 1,
-            b'{' | b'[' => open += 1,
-            b'}' | b']' if open == 1 => return Some(at + 1),
-            b'}' | b']' => open -= 1,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' if depth == 1 => return Some(at + 1),
+            b'}' | b']' => depth -= 1,
             _ => {}
         }
         at += 1;

@@ -1,7 +1,7 @@
-//! A faster check for the usual record: an object on one line that is in memory as a whole. Whatever it does not
-//! accept is left to the general reader, which also says what is wrong.
+//! The fast path for validating a typical record: a single-line JSON object that is entirely in memory. Any other input
+//! falls back to the general parser, which also produces the error messages.
 
-/// Returns whether there is at least one line, and each is such a record. The last one needs no line feed.
+/// Returns whether there is at least one line, and the fast path accepts every line. The final line feed is optional.
 pub(crate) fn are_lines(bytes: &[u8]) -> bool {
     let mut rest = bytes;
     loop {
@@ -13,11 +13,12 @@ pub(crate) fn are_lines(bytes: &[u8]) -> bool {
     }
 }
 
-/// Returns the length of the object with which these bytes begin, if it is sound, is nested less than 64 levels deep,
-/// and has no white space between its tokens but blanks before keys and values.
+/// Returns the length of the JSON object at the start of `bytes`, if it is valid, is nested less than 64 levels deep,
+/// and has no whitespace between tokens except spaces before keys and values.
 pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
-    // One bit for each open bracket, which is set for an object, below a bit that marks the top.
-    let (mut open, mut at) = (1_u64, 0);
+    // A stack with one bit for each open bracket (1 for an object, 0 for an array), below a leading sentinel bit.
+    let mut stack = 1_u64;
+    let mut at = 0;
     let word = |at: usize, word: &[u8]| bytes.get(at..)?.starts_with(word).then_some(at + word.len());
     if *bytes.first()? != b'{' {
         return None;
@@ -32,7 +33,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
             b'{' if *bytes.get(at + 1)? == b'}' => at + 2,
             b'[' if *bytes.get(at + 1)? == b']' => at + 2,
             opener @ (b'{' | b'[') => {
-                open = open.checked_mul(2)? | u64::from(opener == b'{');
+                stack = stack.checked_mul(2)? | u64::from(opener == b'{');
                 at = if opener == b'{' { key_end(bytes, at + 1)? } else { at + 1 };
                 continue;
             }
@@ -42,19 +43,28 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
             _ => number_end(bytes, at)?,
         };
         loop {
-            match (open & 1 == 1, bytes.get(at)) {
-                _ if open == 1 => return Some(at),
-                (true, Some(b',')) => break at = key_end(bytes, at + 1)?,
-                (false, Some(b',')) => break at += 1,
-                (true, Some(b'}')) | (false, Some(b']')) => (open, at) = (open / 2, at + 1),
+            match (stack & 1 == 1, bytes.get(at)) {
+                _ if stack == 1 => return Some(at),
+                (true, Some(b',')) => {
+                    at = key_end(bytes, at + 1)?;
+                    break;
+                }
+                (false, Some(b',')) => {
+                    at += 1;
+                    break;
+                }
+                (true, Some(b'}')) | (false, Some(b']')) => {
+                    stack /= 2;
+                    at += 1;
+                }
                 _ => return None,
             }
         }
     }
 }
 
-/// Returns the index after the key that comes next, and its colon.
-#[expect(clippy::inline_always, reason = "each call of it would take as long as most keys")]
+/// Returns the index after the next key and its colon.
+#[expect(clippy::inline_always, reason = "the call overhead would equal the time to scan a typical key")]
 #[inline(always)]
 fn key_end(bytes: &[u8], mut start: usize) -> Option<usize> {
     while *bytes.get(start)? == b' ' {
@@ -64,7 +74,7 @@ fn key_end(bytes: &[u8], mut start: usize) -> Option<usize> {
     (*bytes.get(start)? == b'"' && *bytes.get(end)? == b':').then_some(end + 1)
 }
 
-/// Returns the index after the text that begins at `start`. Examines eight bytes at a time.
+/// Returns the index after the JSON string that starts at `start`. Scans eight bytes at a time (SWAR).
 #[inline(always)]
 fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
@@ -74,7 +84,7 @@ fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
         let word = rest.first_chunk().map_or_else(|| last_word(rest), |word| u64::from_le_bytes(*word));
         let below = |word: u64, byte: u8| word.wrapping_sub(ONES * u64::from(byte));
         let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
-        // Only the first high bit is exact, because a subtraction borrows from the bytes after a match.
+        // Only the lowest set bit is reliable, because the subtraction borrows from the bytes after a match.
         let found = (equal(b'"') | equal(b'\\') | below(word, b' ')) & !word & (ONES << 7);
         if found == 0 {
             at += 8;
@@ -90,7 +100,7 @@ fn text_end(bytes: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// Fills up the last bytes with zeros, at which the search for the end of a text stops.
+/// Pads the final bytes of the input to a word with zeros, which stop the scan for the end of a string.
 #[cold]
 fn last_word(rest: &[u8]) -> u64 {
     rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))

@@ -1,4 +1,4 @@
-//! `Records`: reads the records of a file or a pipe, one at a time.
+//! A streaming reader for the records of a file or a pipe.
 
 use std::fmt::{self, Debug, Formatter};
 use std::io::{Cursor, ErrorKind, Read};
@@ -15,22 +15,23 @@ use crate::json::{BYTE_ORDER_MARK, Json};
 use crate::packing::Packing;
 use crate::window::Window;
 
-/// So many bytes tell the compression and the encoding.
+/// The number of bytes needed to detect the compression and the encoding.
 const MAGIC_BYTES: usize = 4;
 
 /// The size of the first read.
 const HEAD_BYTES: usize = 1 << 10;
 
-/// The records of some input. Memory grows only with the longest record.
+/// A streaming reader of records. Its memory use is bounded by the longest record.
 ///
-/// A record is returned as soon as its last byte has come, so a slow pipe delays nothing.
+/// A record is returned as soon as its last byte arrives, so reading from a slow pipe adds no latency.
 pub struct Records<'a> {
     window: Window<'a>,
     reader: Reader,
     unwrapper: Option<Unwrapper>,
 }
 
-/// What a first reading has learned about the columns of CSV. A second reading treats all cells of a column alike.
+/// The CSV column types that a first pass inferred. A second pass uses them to convert all cells of a column
+/// consistently.
 #[derive(Clone, Debug, Default)]
 pub struct Survey(Vec<Column>);
 
@@ -41,10 +42,10 @@ enum Reader {
 }
 
 impl<'a> Records<'a> {
-    /// Reads the beginning of the input, to learn its compression, its encoding and its format.
+    /// Reads the start of the input to detect its compression, encoding and format.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if the input is no text, and the errors of [`Records::next_record`].
+    /// [`Error::Unsupported`] if the input is not text, and the errors of [`Records::next_record`].
     pub fn open(
         input: impl Read + 'a,
         declared: Declared,
@@ -52,7 +53,7 @@ impl<'a> Records<'a> {
     ) -> Result<Records<'a>, Error> {
         let (head, input) = peek(Box::new(input))?;
         let (head, input) = match Packing::of(&head) {
-            Some(packing) => peek(packing.reader(input)?)?,
+            Some(compression) => peek(compression.reader(input)?)?,
             None => (head, input),
         };
         let input = match guess::encoding(&head).or(declared.charset).filter(|encoding| *encoding != UTF_8) {
@@ -70,31 +71,31 @@ impl<'a> Records<'a> {
         Ok(Records { window, reader, unwrapper: None })
     }
 
-    /// Uses what an earlier reading of the same input has learned.
+    /// Applies the column types from an earlier pass over the same input.
     #[must_use]
-    pub fn knowing(mut self, survey: Survey) -> Records<'a> {
+    pub fn knowing(mut self, types: Survey) -> Records<'a> {
         if let Reader::Csv(csv) = &mut self.reader {
-            csv.adopt(survey.0);
+            csv.adopt(types.0);
         }
         self
     }
 
-    /// Takes each JSON value for a wrapper, and returns the elements of its batch. The limit of [`Records::open`] then holds
-    /// for a wrapper, and this one for a record.
+    /// Treats each JSON value as a wrapper, and yields the elements of its array at `path`. The size limit of
+    /// [`Records::open`] then applies to a wrapper, and `record_bytes_max` to each resulting record.
     ///
     /// # Errors
-    /// [`Error::Broken`] if the input is no JSON.
-    pub fn unwrapping(self, each: Each, record_bytes_max: usize) -> Result<Records<'a>, Error> {
+    /// [`Error::Broken`] if the input is not JSON.
+    pub fn unwrapping(self, path: Each, record_bytes_max: usize) -> Result<Records<'a>, Error> {
         if self.format() != Format::Json && !self.window.ahead().trim_ascii().is_empty() {
-            return Err(Error::Broken(format!("there is no array at {each}: the input is not read as JSON")));
+            return Err(Error::Broken(format!("there is no array at {path}: the input is not read as JSON")));
         }
-        Ok(Records { unwrapper: Some(Unwrapper::new(each, record_bytes_max)), ..self })
+        Ok(Records { unwrapper: Some(Unwrapper::new(path, record_bytes_max)), ..self })
     }
 
-    /// Returns the next record, or `None` at the end. It has no line feed.
+    /// Returns the next record, which contains no line feed, or `None` at the end of the input.
     ///
     /// # Errors
-    /// [`Error::Broken`] with the place of the fault, [`Error::TooLarge`], or [`Error::Unreadable`].
+    /// [`Error::Broken`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
         let Some(unwrapper) = &mut self.unwrapper else { return self.reader.next(&mut self.window) };
         while !unwrapper.advance()? {
@@ -106,7 +107,7 @@ impl<'a> Records<'a> {
         Ok(Some(unwrapper.record()))
     }
 
-    /// Returns how the input is read: [`Format::Json`], [`Format::Csv`] or [`Format::Lines`].
+    /// Returns the detected format: [`Format::Json`], [`Format::Csv`] or [`Format::Lines`].
     pub fn format(&self) -> Format {
         match self.reader {
             Reader::Json(_) => Format::Json,
@@ -115,7 +116,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Returns what the records so far have shown.
+    /// Returns the CSV column types inferred from the records so far.
     pub fn survey(&self) -> Survey {
         match &self.reader {
             Reader::Csv(csv) => Survey(csv.columns().to_vec()),
@@ -123,7 +124,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Returns a sentence for each decision so far that the sender may not expect.
+    /// Returns a warning for each parsing decision so far that may surprise the sender.
     pub fn notes(&self) -> Vec<String> {
         match &self.reader {
             Reader::Csv(csv) => csv.notes(),
@@ -163,7 +164,7 @@ impl Reader {
                 ));
             }
             Format::JsonOrLines | Format::Unknown if is_json => Reader::Json(Json::default()),
-            // Without a word from the sender, a faulty object is more likely than a line of text.
+            // If no format was declared, a leading `{` more likely starts malformed JSON than a line of text.
             Format::Unknown if head.trim_ascii_start().starts_with(b"{") => Reader::Json(Json::default()),
             Format::Csv => Reader::Csv(Box::new(Csv::open(window)?)),
             Format::Unknown => {
@@ -178,9 +179,10 @@ impl Reader {
     }
 }
 
-/// Returns the first bytes, and the whole input.
+/// Returns the first bytes, and a reader that still yields the whole input.
 fn peek<'a>(mut input: Box<dyn Read + 'a>) -> Result<(Vec<u8>, Box<dyn Read + 'a>), Error> {
-    let (mut head, mut chunk) = (Vec::new(), [0; HEAD_BYTES]);
+    let mut head = Vec::new();
+    let mut chunk = [0; HEAD_BYTES];
     while head.len() < MAGIC_BYTES && !head.ends_with(b"\n") {
         match input.read(&mut chunk) {
             Ok(0) => break,

@@ -1,26 +1,25 @@
-//! Writes bytes as a text of JSON, also if they are no UTF-8.
+//! Writes bytes as a JSON string, even if they are not valid UTF-8.
 
-/// Adds a text in quotes. Bytes that are no UTF-8 stay as they are, so that the record keeps them. Half of a surrogate pair,
-/// which some libraries encode in three bytes, becomes its escape.
+/// Appends `text` as a quoted JSON string. Invalid UTF-8 is copied unchanged, so that the record keeps it. A lone
+/// surrogate, which some libraries encode in three bytes, becomes a `\u` escape.
 pub fn push_text(out: &mut Vec<u8>, text: &[u8]) {
     let is_special = |byte: u8| byte < b' ' || byte == b'"' || byte == b'\\' || byte == 0xed;
     out.reserve(text.len() + 2);
     out.push(b'"');
-    // Without an early end, the compiler looks at many bytes at a time.
     let mut rest = text;
+    // Unlike `any`, `fold` has no early exit, so the compiler can vectorize it.
     if text.iter().fold(false, |found, byte| found | is_special(*byte)) {
-        while let Some((plain, from)) =
-            rest.iter().position(|byte| is_special(*byte)).map(|at| rest.split_at(at))
-        {
+        while let Some(at) = rest.iter().position(|byte| is_special(*byte)) {
+            let (plain, special) = rest.split_at(at);
             out.extend_from_slice(plain);
-            rest = push_special(out, from);
+            rest = push_special(out, special);
         }
     }
     out.extend_from_slice(rest);
     out.push(b'"');
 }
 
-/// Adds the first character, and returns the rest.
+/// Appends the first character of `from`, escaped as needed, and returns the remaining bytes.
 fn push_special<'t>(out: &mut Vec<u8>, from: &'t [u8]) -> &'t [u8] {
     let Some((&first, rest)) = from.split_first() else { return from };
     match (first, rest) {

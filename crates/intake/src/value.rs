@@ -1,13 +1,13 @@
-//! Checks the syntax of one JSON value, and removes its white space. No value is converted, so each keeps its
-//! spelling. `NaN`, `Infinity` and `-Infinity` count as values, because Python writes them.
+//! Validates and minifies one JSON value. Nothing is converted, so numbers and strings keep their exact bytes. `NaN`,
+//! `Infinity` and `-Infinity` are accepted, because Python writes them.
 
 use crate::window::Window;
 
-/// What should have come where the window stands.
+/// A syntax error: describes the token that was expected at the window's position.
 pub(crate) type Expected = &'static str;
 
-/// Moves the window over one value. `closers` is room for the open brackets: a byte for each byte of a record
-/// at the most.
+/// Validates one value, and advances the window past it. `closers` is scratch space for the stack of open brackets, and
+/// grows by at most one byte for each byte of the record.
 pub(crate) fn pass_value(window: &mut Window<'_>, closers: &mut Vec<u8>) -> Result<(), Expected> {
     closers.clear();
     loop {
@@ -52,20 +52,21 @@ pub(crate) fn pass_value(window: &mut Window<'_>, closers: &mut Vec<u8>) -> Resu
     }
 }
 
-/// Copies a sound value without the white space between its tokens.
-pub(crate) fn compact(value: &[u8], into: &mut Vec<u8>) {
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    into.clear();
+/// Copies a valid JSON value without the whitespace between its tokens.
+pub(crate) fn compact(value: &[u8], out: &mut Vec<u8>) {
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    out.clear();
     for &byte in value {
         if is_in_string || !byte.is_ascii_whitespace() {
-            into.push(byte);
+            out.push(byte);
         }
         is_in_string ^= byte == b'"' && !is_escaped;
         is_escaped = byte == b'\\' && !is_escaped;
     }
 }
 
-/// Returns the next byte that is no white space.
+/// Skips whitespace, and peeks at the next byte.
 #[inline]
 fn pass_blanks(window: &mut Window<'_>) -> Option<u8> {
     loop {
@@ -121,10 +122,12 @@ fn pass_escape(window: &mut Window<'_>) -> Result<(), Expected> {
     if !pass_one(window, |byte| byte == b'u') {
         return Err("one of \" \\ / b f n r t u after a backslash");
     }
-    (0..4)
-        .all(|_| pass_one(window, |byte| byte.is_ascii_hexdigit()))
-        .then_some(())
-        .ok_or("a hexadecimal digit")
+    for _ in 0..4 {
+        if !pass_one(window, |byte| byte.is_ascii_hexdigit()) {
+            return Err("a hexadecimal digit");
+        }
+    }
+    Ok(())
 }
 
 #[inline]
@@ -155,12 +158,17 @@ fn pass_digits(window: &mut Window<'_>) -> Result<(), Expected> {
 }
 
 fn pass_word(window: &mut Window<'_>, word: &'static str) -> Result<(), Expected> {
-    word.bytes().all(|letter| pass_one(window, |byte| byte == letter)).then_some(()).ok_or(word)
+    for expected in word.bytes() {
+        if !pass_one(window, |byte| byte == expected) {
+            return Err(word);
+        }
+    }
+    Ok(())
 }
 
 #[inline]
-fn pass_one(window: &mut Window<'_>, fits: impl Fn(u8) -> bool) -> bool {
-    let does_fit = window.peek().is_some_and(fits);
-    window.advance(usize::from(does_fit));
-    does_fit
+fn pass_one(window: &mut Window<'_>, predicate: impl Fn(u8) -> bool) -> bool {
+    let is_match = window.peek().is_some_and(predicate);
+    window.advance(usize::from(is_match));
+    is_match
 }

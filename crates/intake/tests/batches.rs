@@ -1,4 +1,4 @@
-//! Wrapped batches, and bytes that are no UTF-8.
+//! Tests for unwrapping batches, and for input with invalid UTF-8.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
 
@@ -15,7 +15,7 @@ fn unwrapped(body: &str, path: &str) -> Result<String, Error> {
 
 #[test]
 fn each_element_is_a_record_and_keeps_the_rest_of_its_wrapper() {
-    for (body, path, wanted) in [
+    for (body, path, expected) in [
         (r#"{"R":[{"n":1.50},{ }]} {"R":[]} {"R":null}"#, "R", "{\"n\":1.50}\n{}\n"),
         (
             "{\"a\": \"]\\\"\",\n \"R\": [{}, 7], \"z\": NaN}",
@@ -29,18 +29,18 @@ fn each_element_is_a_record_and_keeps_the_rest_of_its_wrapper() {
             "{\"value\":[1],\"_wrapper\":{\"a.b\":{\"k\":{}}}}\n",
         ),
     ] {
-        assert_eq!(unwrapped(body, path).unwrap(), wanted);
+        assert_eq!(unwrapped(body, path).unwrap(), expected);
     }
 }
 
 #[test]
 fn a_wrapper_without_the_array_is_refused_with_its_keys() {
-    let said = |body, path| unwrapped(body, path).unwrap_err().to_string();
+    let error_message = |body, path| unwrapped(body, path).unwrap_err().to_string();
     assert_eq!(
-        said("{\"R\":[]}\n{\"r\":[],\"n\":1}", "R"),
+        error_message("{\"R\":[]}\n{\"r\":[],\"n\":1}", "R"),
         r#"line 2: there is no array at R: the object has the keys "r", "n""#
     );
-    assert!(said(r#"{"R":{"a":1}}"#, "R").ends_with("its value is something else"));
+    assert!(error_message(r#"{"R":{"a":1}}"#, "R").ends_with("its value is something else"));
     for path in ["", "a..b", "a[].b", "\"a", "a.b.c.d.e.f.g.h.i"] {
         assert!(path.parse::<intake::Each>().is_err(), "{path}");
     }
@@ -54,7 +54,7 @@ fn a_wrapper_that_every_record_repeats_stops_at_the_limit() {
 
 #[test]
 fn a_byte_that_is_no_character_stays_in_its_record_and_is_noted() {
-    for (format, given, wanted) in [
+    for (format, input, expected) in [
         (Format::Json, &b"{}\n{\n \"a\":\"\xe9\"}"[..], &b"{}\n{\"a\":\"\xe9\"}\n"[..]),
         (
             Format::Csv,
@@ -67,8 +67,8 @@ fn a_byte_that_is_no_character_stays_in_its_record_and_is_noted() {
             b"{\"a\":\"x\",\"b\":1}\n{\"a\":\"\xc3\xa9\xc3\xa9\xf0\x9f\",\"b\":2}\n",
         ),
     ] {
-        assert_eq!(&*lines(given, format.into(), LIMIT).unwrap(), wanted);
-        let mut records = Records::open(given, format.into(), LIMIT).unwrap();
+        assert_eq!(&*lines(input, format.into(), LIMIT).unwrap(), expected);
+        let mut records = Records::open(input, format.into(), LIMIT).unwrap();
         while records.next_record().unwrap().is_some() {}
         assert!(
             records.notes().concat().starts_with("line 3 is the first with bytes that are no UTF-8"),

@@ -1,4 +1,4 @@
-//! The forms that people send, and the records or refusals that they give.
+//! Tests for the input formats that clients send, and the records or errors that they produce.
 
 #![cfg(test)]
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const LIMIT: usize = 1 << 20;
 
-/// Gives a few bytes with each read, as a pipe may, and fails instead of ending if the pipe is still open.
+/// Simulates a pipe that returns at most `step` bytes per read. If `is_open`, a read that would block panics instead.
 struct Pipe<'a> {
     bytes: &'a [u8],
     step: usize,
@@ -35,11 +35,12 @@ fn refusal(format: Format, body: impl AsRef<[u8]>) -> String {
 }
 
 fn all(input: impl Read, format: Format) -> Result<Vec<Vec<u8>>, Error> {
-    let (mut records, mut all) = (Records::open(input, format.into(), LIMIT)?, Vec::new());
-    while let Some(record) = records.next_record()? {
-        all.push(record.to_vec());
+    let mut reader = Records::open(input, format.into(), LIMIT)?;
+    let mut records = Vec::new();
+    while let Some(record) = reader.next_record()? {
+        records.push(record.to_vec());
     }
-    Ok(all)
+    Ok(records)
 }
 
 fn gzip(plain: &[u8]) -> Vec<u8> {
@@ -80,10 +81,10 @@ fn every_form_of_json_gives_the_same_records() {
 
 #[test]
 fn values_keep_their_spelling() {
-    let given = "{\n\"a\": [NaN, -Infinity, Infinity, 1E+400, -0.0, 123456789012345678901234567890], \"\\\\\": \"\\u00e9 \"}";
-    let wanted =
+    let input = "{\n\"a\": [NaN, -Infinity, Infinity, 1E+400, -0.0, 123456789012345678901234567890], \"\\\\\": \"\\u00e9 \"}";
+    let expected =
         r#"{"a":[NaN,-Infinity,Infinity,1E+400,-0.0,123456789012345678901234567890],"\\":"\u00e9 "}"#;
-    assert_eq!(read(Format::Json, given), [wanted]);
+    assert_eq!(read(Format::Json, input), [expected]);
     assert_eq!(read(Format::JsonOrLines, "[1, [2], \"x\"]"), ["1", "[2]", "\"x\""]);
 }
 
@@ -100,9 +101,9 @@ fn broken_json_is_refused_with_its_place() {
         (b"{\"a\":\"x\n{\"a\":1}", "line 1, column 8"),
         (b"[1,\"a\"]\n[2,\"b\"]", "line 2: among several"),
     ];
-    for (body, place) in cases {
+    for (body, position) in cases {
         for format in [Format::Json, Format::JsonOrLines] {
-            assert!(refusal(format, body).starts_with(place), "{place}: {}", refusal(format, body));
+            assert!(refusal(format, body).starts_with(position), "{position}: {}", refusal(format, body));
         }
     }
     assert!(refusal(Format::Json, "007").contains("column 2"));
@@ -134,8 +135,8 @@ fn input_that_is_no_text_is_refused_by_its_name() {
 
 #[test]
 fn damaged_compression_is_refused() {
-    for packed in [gzip(b"a\nb\n"), zstd::encode_all(&b"a\nb\n"[..], 1).unwrap()] {
-        let cut = &packed[..packed.len() - 1];
+    for compressed in [gzip(b"a\nb\n"), zstd::encode_all(&b"a\nb\n"[..], 1).unwrap()] {
+        let cut = &compressed[..compressed.len() - 1];
         assert!(refusal(Format::Lines, cut).contains("cannot be unpacked"));
         for format in [Format::Lines, Format::Csv] {
             assert!(matches!(all(cut, format), Err(Error::Unreadable(_))));
@@ -212,7 +213,7 @@ fn a_media_type_chooses_the_format_or_is_refused() {
 
 #[test]
 fn every_form_of_csv_gives_the_same_records() {
-    let wanted =
+    let expected =
         [r#"{"name":"Zoë, \"Z\"\nB","total":19.99}"#, r#"{"name":"Al"}"#, r#"{"name":"Bo","total":3}"#];
     let plain = "name,total\n\"Zoë, \"\"Z\"\"\nB\",19.99\nAl,\nBo,3\n";
     let forms = [
@@ -225,9 +226,9 @@ fn every_form_of_csv_gives_the_same_records() {
         gzip(plain.as_bytes()),
     ];
     for form in forms {
-        assert_eq!(read(Format::Csv, &form), wanted, "{}", String::from_utf8_lossy(&form));
+        assert_eq!(read(Format::Csv, &form), expected, "{}", String::from_utf8_lossy(&form));
     }
-    assert_eq!(read(Format::Unknown, plain), wanted);
+    assert_eq!(read(Format::Unknown, plain), expected);
 }
 
 #[test]
@@ -243,7 +244,7 @@ fn a_column_has_numbers_only_if_all_its_cells_are_numbers() {
 
 #[test]
 fn a_formatted_number_is_read_only_if_its_file_shows_what_it_means() {
-    for (given, wanted) in [
+    for (input, expected) in [
         ("a;b\n1,234;1", r#"{"a":"1,234","b":1}"#),
         ("a,b\n\"1,5\",1.234", r#"{"a":"1,5","b":1.234}"#),
         ("a;b;c\n1.234;1,234;2,5", r#"{"a":1234,"b":1.234,"c":2.5}"#),
@@ -255,14 +256,14 @@ fn a_formatted_number_is_read_only_if_its_file_shows_what_it_means() {
             r#"{"a":1234.5,"b":"10.100.100.100","c":"601 234 567","d":"(5)"}"#,
         ),
     ] {
-        assert_eq!(read(Format::Csv, given), [wanted]);
+        assert_eq!(read(Format::Csv, input), [expected]);
     }
 }
 
 #[test]
 fn what_could_surprise_the_sender_of_csv_is_noted() {
-    let given = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
-    let mut records = Records::open(&given[..], Format::Csv.into(), LIMIT).unwrap();
+    let input = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
+    let mut records = Records::open(&input[..], Format::Csv.into(), LIMIT).unwrap();
     while records.next_record().unwrap().is_some() {}
     let notes = records.notes().join("\n");
     for note in [
@@ -278,8 +279,8 @@ fn what_could_surprise_the_sender_of_csv_is_noted() {
 
 #[test]
 fn padding_and_names_of_groups_are_no_part_of_a_table() {
-    for given in ["Who,,What,\na,b,c,d\nx,y,1,2\n", "a, b, c, d\nx, y, 1, 2\n"] {
-        assert_eq!(read(Format::Csv, given), [r#"{"a":"x","b":"y","c":1,"d":2}"#]);
+    for input in ["Who,,What,\na,b,c,d\nx,y,1,2\n", "a, b, c, d\nx, y, 1, 2\n"] {
+        assert_eq!(read(Format::Csv, input), [r#"{"a":"x","b":"y","c":1,"d":2}"#]);
     }
 }
 
@@ -333,8 +334,8 @@ proptest! {
     #[test]
     fn an_indented_array_gives_its_elements_however_it_is_cut(values in prop::collection::vec(values(), 0..40), step in 1..3000_usize) {
         let text = serde_json::to_vec_pretty(&values).unwrap();
-        let wanted: Vec<Vec<u8>> = values.iter().map(|value| value.to_string().into_bytes()).collect();
-        prop_assert_eq!(all(Pipe { bytes: &text, step, is_open: false }, Format::Json).unwrap(), wanted);
+        let expected: Vec<Vec<u8>> = values.iter().map(|value| value.to_string().into_bytes()).collect();
+        prop_assert_eq!(all(Pipe { bytes: &text, step, is_open: false }, Format::Json).unwrap(), expected);
     }
 
     #[test]
@@ -342,16 +343,16 @@ proptest! {
         let mut text = json!([[value]]).to_string().into_bytes();
         let at = 2 + at.index(text.len() - 2);
         text[at] = byte;
-        let is_sound = serde_json::from_str::<serde::de::IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
-        prop_assert_eq!(all(&text[..], Format::Json).is_ok(), is_sound);
+        let is_valid = serde_json::from_str::<serde::de::IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
+        prop_assert_eq!(all(&text[..], Format::Json).is_ok(), is_valid);
     }
 
     #[test]
     fn quoted_cells_come_back(rows in prop::collection::vec(("x[a,;\"\r\n é]{0,9}", any::<i32>()), 1..40), delimiter in "[,;\t]") {
         let row = |(text, number): &(String, i32)| format!("\"{}\"{delimiter}{number}\r\n", text.replace('"', "\"\""));
         let text = format!("a{delimiter}b\r\n{}", rows.iter().map(row).collect::<String>());
-        let wanted: Vec<String> = rows.iter().map(|(a, b)| json!({"a": a, "b": b}).to_string()).collect();
-        prop_assert_eq!(read(Format::Csv, text), wanted);
+        let expected: Vec<String> = rows.iter().map(|(a, b)| json!({"a": a, "b": b}).to_string()).collect();
+        prop_assert_eq!(read(Format::Csv, text), expected);
     }
 
     #[test]
@@ -367,8 +368,8 @@ proptest! {
 
 #[test]
 fn a_first_row_that_could_be_a_title_or_the_header_is_refused() {
-    for given in ["name\nSmith, John\nDoe, Jane\n", "name,,\nAnn,Oslo,NO\nBob,Rome,IT\n"] {
-        let refusal = lines(given.as_bytes(), Format::Csv.into(), LIMIT).unwrap_err();
-        assert!(refusal.to_string().contains("if it is a title"), "{refusal}");
+    for input in ["name\nSmith, John\nDoe, Jane\n", "name,,\nAnn,Oslo,NO\nBob,Rome,IT\n"] {
+        let error = lines(input.as_bytes(), Format::Csv.into(), LIMIT).unwrap_err();
+        assert!(error.to_string().contains("if it is a title"), "{error}");
     }
 }

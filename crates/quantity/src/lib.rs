@@ -1,12 +1,12 @@
-//! Sizes, rates and times in text, as people type and read them.
+//! Parses and formats human-readable sizes, rates and durations.
 //!
-//! A size without a unit is in bytes, and a time without a unit in seconds.
+//! A size without a unit is in bytes, and a duration without a unit in seconds.
 
 use std::fmt::Display;
 use std::time::Duration;
 
-/// The units of size. The first ones are used for output. A single letter stands for the power of 1,024, as
-/// in most download tools.
+/// The size units. The first four are used for output. A single letter means a power of 1,024, as in most download
+/// tools.
 const UNITS: [(&str, u64); 14] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
@@ -45,16 +45,16 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 
 /// Parses `30`, `30s`, `1.5m`, `1h30m`, `10 min` or `500ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let mut left = text.trim();
-    if split_unit(left).1.is_empty() {
-        return scaled(left, 1_000).map(Duration::from_millis);
+    let mut remaining = text.trim();
+    if split_unit(remaining).1.is_empty() {
+        return scaled(remaining, 1_000).map(Duration::from_millis);
     }
     let mut sum = Duration::ZERO;
-    while !left.is_empty() {
-        let (digits, unit) = split_unit(left);
-        let end = unit.find(|letter: char| !letter.is_ascii_alphabetic()).unwrap_or(unit.len());
+    while !remaining.is_empty() {
+        let (digits, unit) = split_unit(remaining);
+        let end = unit.find(|ch: char| !ch.is_ascii_alphabetic()).unwrap_or(unit.len());
         let (unit, rest) = unit.split_at(end);
-        // There is no capital M, because some would read it as a month.
+        // A capital `M` is rejected, because it could be read as months.
         let milliseconds = match unit {
             "ms" => 1,
             "s" | "sec" | "second" | "seconds" => 1_000,
@@ -66,13 +66,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         };
         let part = scaled(digits, milliseconds).map(Duration::from_millis)?;
         sum = sum.checked_add(part).ok_or_else(|| format!("{text} is more than can be counted"))?;
-        left = rest.trim_start();
+        remaining = rest.trim_start();
     }
     Ok(sum)
 }
 
-/// Like [`parse_duration`], but requires a unit. This is for times that decide what is removed: if a unit is
-/// missing, a guess could remove too much.
+/// Like [`parse_duration`], but requires a unit. Use it for retention periods, where guessing the unit could delete too
+/// much data.
 pub fn parse_age(text: &str) -> Result<Duration, String> {
     match split_unit(text) {
         (digits, "") => Err(format!("{digits:?} has no unit: write {digits}d for days, or h, m, s")),
@@ -80,32 +80,33 @@ pub fn parse_age(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Shows a size in three or four digits: `999 B`, `1.21 GiB`.
+/// Formats a size with three or four digits: `999 B`, `1.21 GiB`.
 pub fn show_bytes(bytes: u64) -> String {
     for &(name, scale) in UNITS.iter().take(4) {
         if bytes >= scale {
             let hundredths = u128::from(bytes) * 100 / u128::from(scale);
-            let (whole, rest) = (hundredths / 100, hundredths % 100);
-            return match whole {
-                0..=9 => format!("{whole}.{rest:02} {name}"),
-                10..=99 => format!("{whole}.{} {name}", rest / 10),
-                _ => format!("{whole} {name}"),
+            let integer = hundredths / 100;
+            let fraction = hundredths % 100;
+            return match integer {
+                0..=9 => format!("{integer}.{fraction:02} {name}"),
+                10..=99 => format!("{integer}.{} {name}", fraction / 10),
+                _ => format!("{integer} {name}"),
             };
         }
     }
     format!("{bytes} B")
 }
 
-/// `1 chunk`, `2 chunks`: a count and its noun.
+/// Formats a count with its noun, pluralized as needed: `1 chunk`, `2 chunks`.
 pub fn counted<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
     format!("{count} {noun}{}", if count == N::from(1) { "" } else { "s" })
 }
 
-/// Shows a time in its two highest units: `1h 05m`, `2m 03s`, `12s`.
-pub fn show_duration(time: Duration) -> String {
-    let seconds = time.as_secs();
+/// Formats a duration in its two largest units: `1h 05m`, `2m 03s`, `12s`.
+pub fn show_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
     match seconds {
-        0 => format!("{}ms", time.subsec_millis()),
+        0 => format!("{}ms", duration.subsec_millis()),
         1..=59 => format!("{seconds}s"),
         60..=3_599 => format!("{}m {:02}s", seconds / 60, seconds % 60),
         3_600..=86_399 => format!("{}h {:02}m", seconds / 3_600, seconds % 3_600 / 60),
@@ -120,30 +121,31 @@ fn split_unit(text: &str) -> (&str, &str) {
     (digits.trim_end(), unit)
 }
 
-/// Returns `digits` times `scale`, exactly and without floating point. There may be six digits after the
-/// point.
+/// Parses the decimal number `digits` and multiplies it by `scale`, without floating point. Allows up to six decimal
+/// places.
 fn scaled(digits: &str, scale: u64) -> Result<u64, String> {
-    let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
+    let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let all_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !all_digits(whole) || !all_digits(part) || part.len() > 6 {
+    if integer.is_empty() || !all_digits(integer) || !all_digits(fraction) || fraction.len() > 6 {
         return Err(format!("{digits:?} is not a number, such as 10 or 1.5"));
     }
-    let millionths = format!("{part:0<6}").parse::<u128>().unwrap_or_default();
-    // Digits are only refused if they are too many.
-    let whole = whole.parse::<u64>().map_or(u128::MAX, u128::from);
-    let total = whole.saturating_mul(scale.into()).saturating_add(millionths * u128::from(scale) / 1_000_000);
+    let millionths = format!("{fraction:0<6}").parse::<u128>().unwrap_or_default();
+    // The digits are already validated, so parsing can fail only by overflow.
+    let integer = integer.parse::<u64>().map_or(u128::MAX, u128::from);
+    let total =
+        integer.saturating_mul(scale.into()).saturating_add(millionths * u128::from(scale) / 1_000_000);
     u64::try_from(total).map_err(|_| format!("{digits} of that unit is more than can be counted"))
 }
 
-/// Returns a time in whole milliseconds, as reports for programs have it.
-pub fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+/// Converts a duration to milliseconds for machine-readable reports. Saturates on overflow.
+pub fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns a word as a shell takes it.
+/// Quotes a word for a POSIX shell, unless it needs no quotes.
 pub fn shell_word(word: &str) -> String {
-    let is_plain = !word.is_empty()
-        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-:/".contains(letter));
+    let is_plain =
+        !word.is_empty() && word.chars().all(|ch| ch.is_ascii_alphanumeric() || "._-:/".contains(ch));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 

@@ -1,21 +1,22 @@
-//! A frame has two lengths, a message as JSON, and bytes.
+//! Framing for the pipes. A frame is an 8-byte header with two little-endian 32-bit lengths, a JSON message, and a
+//! binary payload.
 
 use serde::Serialize;
 
-/// The lengths of a frame's message and of its bytes.
+/// A frame's header: the length of its JSON message, then the length of its payload.
 #[derive(Clone, Copy, Debug)]
 pub struct Lengths(pub usize, pub usize);
 
 impl From<[u8; 8]> for Lengths {
-    fn from(start: [u8; 8]) -> Lengths {
-        let both = u64::from_le_bytes(start);
+    fn from(header: [u8; 8]) -> Lengths {
+        let packed = u64::from_le_bytes(header);
         let length = |bits: u64| usize::try_from(bits & u64::from(u32::MAX)).unwrap_or(usize::MAX);
-        Lengths(length(both), length(both >> 32))
+        Lengths(length(packed), length(packed >> 32))
     }
 }
 
-/// Returns a frame up to its bytes, which the caller sends after it.
-pub fn frame(message: &impl Serialize, bytes: usize) -> Vec<u8> {
+/// Encodes a frame's header and message. The caller must write `payload_len` bytes of payload after them.
+pub fn frame(message: &impl Serialize, payload_len: usize) -> Vec<u8> {
     let json = serde_json::to_vec(message).unwrap_or_default();
-    [&(json.len() as u64 | (bytes as u64) << 32).to_le_bytes()[..], &json].concat()
+    [&(json.len() as u64 | (payload_len as u64) << 32).to_le_bytes()[..], &json].concat()
 }

@@ -1,7 +1,9 @@
-//! The messages between the daemon and the engine, which is a child process with nothing but two pipes. Pure.
+//! The protocol between the server and the query engine, a child process whose only I/O is two pipes. This crate does
+//! no I/O.
 //!
-//! The daemon sends a [`Query`]. The engine asks for tables and bytes, sends its answer in pieces, and ends it. It sends
-//! nothing after that end, so the next query finds the pipes empty. Both sides are one program, so nothing has a version.
+//! The server sends a [`Query`]. The engine requests tables and file contents, streams the result, and sends an end
+//! message. It sends nothing after that, so the pipes are empty when the next query starts. Both sides are the same
+//! binary, so the protocol has no version.
 
 mod frame;
 
@@ -12,110 +14,113 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The first argument with which the program becomes the engine. The second is its memory in bytes.
+/// The first command-line argument that makes the binary run as the engine. The second is its memory limit in bytes.
 pub const COMMAND: &str = "--be-query-engine";
 
-/// The most bytes in one piece of an answer, or in one read.
+/// The maximum payload size of a result frame or of one file read.
 pub const PIECE_BYTES_MAX: usize = 512 << 10;
 
-/// A message from the daemon.
+/// A message from the server to the engine.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ToEngine {
-    /// Begins a query.
+    /// Starts a query.
     Query(Query),
-    /// Answers the [`FromEngine::Ask`] of this number. Without a fault, the frame's bytes are the answer.
+    /// The response to the [`FromEngine::Ask`] with this request id. Unless there is an error, the data is in the
+    /// frame's payload.
     Reply(u64, Option<Fault>),
-    /// Keeps the rest of the query to the cores with these numbers, or gives it all again.
+    /// Restricts the running query to this range of CPU cores. `None` lifts the restriction.
     Cores(Option<Range<usize>>),
 }
 
-/// A message from the engine.
+/// A message from the engine to the server.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FromEngine {
-    /// Asks for something, under a number.
+    /// A request, with an id that the response repeats.
     Ask(u64, Ask),
-    /// The frame's bytes continue the answer.
+    /// The frame's payload is the next part of the query result.
     Piece,
-    /// The answer is complete, or has failed.
+    /// The query has finished, or has failed with this error.
     End(Option<Fault>),
 }
 
-/// What a client wants to know.
+/// A client's SQL query.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Query {
-    /// One statement.
+    /// Exactly one SQL statement.
     pub sql: String,
-    /// A JSON array or object. Only the engine parses it, because that can take fifty times its size.
+    /// The query parameters, as a JSON array or object. Only the engine parses them, because parsing can take fifty
+    /// times their size in memory.
     pub parameters: Option<Box<RawValue>>,
-    /// The form of the answer.
+    /// The format of the result.
     pub format: Format,
 }
 
-/// The form of an answer.
+/// The format of a query result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Format {
-    /// An object on each line.
+    /// NDJSON: one object per line.
     Lines,
-    /// An array of objects.
+    /// A JSON array of objects.
     Json,
-    /// A line with the [`Heading`]s, and then an array of texts and nulls on each line.
+    /// A line with the [`Heading`]s, then one JSON array of strings and nulls per row.
     Cells,
     /// CSV with a header.
     Csv,
-    /// CSV in which a spreadsheet takes no text for a formula.
+    /// CSV for spreadsheets: it has a byte order mark, and strings that look like formulas are escaped.
     Sheet,
-    /// Arrow's format for streams.
+    /// The Arrow IPC streaming format.
     Arrow,
     /// A Parquet file.
     Parquet,
 }
 
-/// A column of an answer.
+/// The name and type of a result column.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Heading {
-    /// No other column has it.
+    /// The column name, which is unique within the result.
     pub name: String,
-    /// As SQL writes it, such as `BIGINT`.
+    /// The SQL type, such as `BIGINT`.
     #[serde(rename = "type")]
     pub kind: String,
 }
 
-/// What the engine needs.
+/// A request from the engine to the server.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Ask {
     /// The names of the tables that the client may read, as a JSON array.
     Names,
-    /// A [`Table`] by its namespace and name. It stays the same until the query ends.
+    /// A [`Table`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
-    /// The [`File`]s of the table with this number, oldest first, with the bounds of the columns with these field ids.
+    /// The [`File`]s of the table with this handle, oldest first, with min/max bounds for the columns with these field
+    /// ids.
     Files(usize, Vec<u32>),
-    /// Some bytes of a file that [`Ask::Files`] has named.
+    /// A byte range of a file that [`Ask::Files`] has listed.
     Read(String, Range<u64>),
 }
 
-/// A table at one moment.
+/// A snapshot of a table.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Table {
-    /// What the engine calls it in this query.
+    /// The handle by which the engine refers to the table during this query.
     pub number: usize,
-    /// Its columns, as Iceberg describes them.
+    /// The table's Iceberg schema.
     pub schema: Value,
 }
 
 /// A Parquet file of a table.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct File {
-    /// A name never stands for other bytes.
+    /// The file name. Files are immutable, and names are never reused.
     pub name: String,
-    /// Its size.
+    /// The file size.
     pub bytes: u64,
-    /// The number of its rows.
+    /// The row count.
     pub rows: u64,
-    /// Those that are known of the ones that were asked for.
+    /// The bounds of the requested columns, where known.
     pub bounds: Vec<Bounds>,
 }
 
-/// No value of a column of whole numbers or times is outside these.
+/// Inclusive min/max bounds of an integer or timestamp column within one file.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Bounds {
     /// The field id of the column.
@@ -126,42 +131,42 @@ pub struct Bounds {
     pub greatest: i64,
 }
 
-/// Why a query fails.
+/// The error of a failed query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// Whose fault it is.
+    /// The category of the error.
     pub cause: Cause,
-    /// A sentence for people.
+    /// The message for the user.
     pub what: String,
-    /// What may help.
+    /// A suggested fix.
     pub hint: Option<String>,
-    /// The line and the column in the SQL, both from 1 on.
+    /// The 1-based line and column in the SQL text.
     pub place: Option<(u64, u64)>,
 }
 
 /// The kind of a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// The query is wrong, or does not fit the values.
+    /// The query is invalid, or fails on the values that it reads.
     Query,
-    /// The client may read no table of a name.
+    /// The table does not exist, or the client is not authorized to read it.
     NoTable,
-    /// The query needs more memory than it may have.
+    /// The query exceeded its memory limit.
     Memory,
-    /// The query needs more time than it may have.
+    /// The query timed out.
     Time,
-    /// Another try may succeed.
+    /// A transient failure: a retry may succeed.
     Busy,
     /// A table cannot be read.
     Table,
-    /// The program has a fault.
+    /// An internal error.
     Engine,
 }
 
 impl Fault {
-    /// Returns a fault without a hint or a place.
-    pub fn new(cause: Cause, what: impl Into<String>) -> Fault {
-        Fault { cause, what: what.into(), hint: None, place: None }
+    /// Creates an error without a hint or a position.
+    pub fn new(cause: Cause, message: impl Into<String>) -> Fault {
+        Fault { cause, what: message.into(), hint: None, place: None }
     }
 
     /// Adds a hint.

@@ -30,7 +30,7 @@ use crate::dialect::times::{INTERVAL, interval_key, parse_interval, try_parse_in
 use crate::dialect::udf::from_kernel;
 use crate::fault::failed;
 
-/// The functions that can return a NaN for arguments that are none.
+/// The functions that can return NaN even if no argument is NaN.
 const NAN_SOURCES: [&str; 14] = [
     "acos", "acosh", "asin", "atanh", "cos", "cot", "ln", "log", "log10", "log2", "power", "sin", "sqrt",
     "tan",
@@ -61,7 +61,7 @@ fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         Ok(rewritten.update_data(|expr| name.restore(expr)))
     };
     plan.map_expressions(|expr| match expr {
-        // Each member is a column of the result, with a name of its own.
+        // Each member of a grouping set is an output column, whose name must be preserved.
         Expr::GroupingSet(_) => expr.map_children(rewrite),
         _ => rewrite(expr),
     })
@@ -105,16 +105,17 @@ impl Rewriter {
     }
 
     fn has_type(&self, expr: &Expr, data_type: &DataType) -> bool {
-        expr.get_type(&self.schema).is_ok_and(|own| own == *data_type)
+        expr.get_type(&self.schema).is_ok_and(|actual| actual == *data_type)
     }
 
-    /// Arrow truncates fractions, counts dates from 1970, and takes an interval without a unit for months.
+    /// Adjusts the input of a cast. Arrow would truncate fractions instead of rounding, convert between numbers and
+    /// dates as days since 1970, and parse an interval without a unit as months.
     fn cast_input(&self, input: &mut Expr, to: &DataType, parse_interval: fn(Expr) -> Expr) -> Result<()> {
         let Operand { expr, data_type: from } = self.operand(input);
         if (from.is_numeric() && *to == DataType::Date32) || (from == DataType::Date32 && to.is_numeric()) {
-            let fault =
+            let error =
                 Fault::new(Cause::Query, format!("cannot cast {} to {}", sql_name(&from), sql_name(to)));
-            return Err(failed(fault.hint(
+            return Err(failed(error.hint(
                 "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
             )));
         }
@@ -126,7 +127,8 @@ impl Rewriter {
         Ok(())
     }
 
-    /// The planner hook has converted the operands of the six plain operators, unless they come from `ALL`.
+    /// Checks and rewrites a comparison. The planner hook has already coerced the operands of `=`, `<>`, `<`, `<=`, `>`
+    /// and `>=`, unless the comparison comes from `ALL`.
     fn comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
         match binary.op {
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
@@ -147,6 +149,7 @@ impl Rewriter {
         Ok(())
     }
 
+    /// Coerces a value and the candidates that it is compared with, as in `IN` and `CASE value WHEN`.
     fn one_to_many<'e>(
         &self,
         value: &mut Expr,
@@ -201,7 +204,9 @@ impl Rewriter {
         *value = outer.compared_with(column)?;
         let mut key = column.compared_with(&outer)?;
         // The hash join misses equal nested values, so their JSON is the key.
-        if let Some(common) = common_nested_type(&outer, column).filter(|_| op == Operator::Eq) {
+        if op == Operator::Eq
+            && let Some(common) = common_nested_type(&outer, column)
+        {
             *value = as_json(cast(outer.expr, common.clone()));
             key = as_json(cast(key, common));
         }
@@ -212,7 +217,8 @@ impl Rewriter {
         Ok(())
     }
 
-    /// Returns a `CASE` for a call of `nullif`, `greatest` or `least` whose kernel would compare in another way than `=` or `<`.
+    /// Rewrites `nullif`, `greatest` or `least` as a `CASE` where the built-in kernel would compare differently from
+    /// `=` or `<`.
     fn comparing_function(&self, call: &ScalarFunction) -> Result<Option<Expr>> {
         let op = match call.name() {
             "nullif" => Operator::Eq,
@@ -230,7 +236,7 @@ impl Rewriter {
         };
         let has = |data_type| operands.iter().any(|operand| operand.data_type == data_type);
         match (op, others) {
-            // Its kernel tells -0.0 from 0.0.
+            // The `nullif` kernel treats -0.0 and 0.0 as different.
             (Operator::Eq, [other])
                 if has(INTERVAL) || (has(DataType::Float64) && !first.expr.is_volatile()) =>
             {

@@ -1,4 +1,4 @@
-//! The operands of comparisons: which types may meet, and how they are converted first.
+//! Type checking and coercion for the operands of comparisons.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::fault::failed;
 #[derive(Clone)]
 pub(super) struct Operand {
     pub(super) expr: Expr,
-    /// `Null` if it is not known. `DataFusion` reports the cause later.
+    /// `Null` if type inference fails. `DataFusion` reports that error later.
     pub(super) data_type: DataType,
 }
 
@@ -62,13 +62,13 @@ impl Operand {
         Operand { data_type: expr.get_type(schema).unwrap_or(DataType::Null), expr }
     }
 
-    /// Converts it for a comparison with `other`.
+    /// Returns this operand, coerced for a comparison with `other`.
     pub(super) fn compared_with(&self, other: &Operand) -> Result<Expr> {
         self.ensure_comparable(other)?;
         if is_interval(&self.data_type) || (is_text(&self.data_type) && is_interval(&other.data_type)) {
             return Ok(interval_key(self.expr.clone(), &self.data_type));
         }
-        // `DataFusion` would parse it as nanoseconds, which end in the year 2262.
+        // `DataFusion` would parse the literal with nanosecond precision, which overflows after the year 2262.
         if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &self.expr
             && let DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _) = other.data_type
         {
@@ -82,7 +82,7 @@ impl Operand {
         Ok(self.combined_with(other))
     }
 
-    /// Converts it for arithmetic with `other`.
+    /// Returns this operand, coerced for arithmetic with `other`.
     pub(super) fn combined_with(&self, other: &Operand) -> Expr {
         // A date would stay a date, and lose the interval's hours.
         if self.data_type == DataType::Date32 && is_interval(&other.data_type) {

@@ -1,4 +1,4 @@
-//! Reads the text of a query.
+//! Parses SQL text into a syntax tree.
 
 use std::any::TypeId;
 
@@ -12,8 +12,8 @@ use crate::dialect::shorthands::spelled_out;
 use crate::dialect::walk::rewrite_exprs;
 use crate::fault::wrong;
 
-/// `DuckDB`'s grammar, except that an arrow always leads into JSON and binds tighter than arithmetic. Otherwise
-/// `f(_rest->'a')` would have a lambda in it, and `_rest->>'a' || 'b'` would look for the key `ab`.
+/// `DuckDB`'s grammar, except that `->` and `->>` are always JSON operators and bind tighter than arithmetic. Otherwise
+/// `f(_rest->'a')` would parse as a lambda, and `_rest->>'a' || 'b'` would look up the key `ab`.
 #[derive(Debug)]
 struct Grammar;
 
@@ -28,18 +28,18 @@ impl Dialect for Grammar {
         TypeId::of::<DuckDbDialect>()
     }
 
-    fn is_identifier_start(&self, letter: char) -> bool {
-        letter.is_alphabetic() || letter == '_'
+    fn is_identifier_start(&self, ch: char) -> bool {
+        ch.is_alphabetic() || ch == '_'
     }
 
-    fn is_identifier_part(&self, letter: char) -> bool {
-        letter.is_alphanumeric() || letter == '_' || letter == '$'
+    fn is_identifier_part(&self, ch: char) -> bool {
+        ch.is_alphanumeric() || ch == '_' || ch == '$'
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         match parser.peek_token_ref().token {
             Token::Arrow | Token::LongArrow => Some(Ok(self.prec_value(Precedence::DoubleColon))),
-            // It means a power here.
+            // In `DuckDB`, `^` is exponentiation and not XOR.
             Token::Caret => Some(Ok(self.prec_value(Precedence::AtTz))),
             _ => None,
         }
@@ -66,8 +66,8 @@ impl Dialect for Grammar {
 }
 
 pub(crate) fn parse(sql: &str) -> Result<Statement> {
-    let tokens =
-        spelled_out(Tokenizer::new(&Grammar, sql).tokenize_with_location().map_err(ParserError::from)?);
+    let tokens = Tokenizer::new(&Grammar, sql).tokenize_with_location().map_err(ParserError::from)?;
+    let tokens = spelled_out(tokens);
     let mut statements = Parser::new(&Grammar).with_tokens_with_locations(tokens).parse_statements()?;
     match (statements.pop(), statements.len()) {
         (Some(statement), 0) => Ok(statement),
@@ -78,26 +78,26 @@ pub(crate) fn parse(sql: &str) -> Result<Statement> {
     }
 }
 
-/// Reads an expression of our own.
+/// Parses an expression that the engine generated.
 pub(super) fn expression(sql: &str) -> Result<Expr> {
     Ok(Parser::new(&Grammar).try_with_sql(sql)?.parse_expr()?)
 }
 
-/// Reads a list of results of our own.
+/// Parses a select list that the engine generated.
 pub(super) fn results(sql: &str) -> Result<Vec<SelectItem>> {
     Ok(Parser::new(&Grammar).try_with_sql(sql)?.parse_projection()?)
 }
 
-/// Reads an expression of our own, with `$1` for the first argument.
+/// Parses an expression template, and substitutes `arguments` for `$1`, `$2` and so on.
 pub(super) fn filled(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
     let mut expr = expression(sql)?;
-    rewrite_exprs(&mut expr, |part| {
-        if let Expr::Value(value) = part
-            && let Value::Placeholder(mark) = &value.value
+    rewrite_exprs(&mut expr, |node| {
+        if let Expr::Value(value) = node
+            && let Value::Placeholder(placeholder) = &value.value
             && let Some((_, argument)) =
-                (1..).zip(arguments).find(|(number, _)| *mark == format!("${number}"))
+                (1..).zip(arguments).find(|(number, _)| *placeholder == format!("${number}"))
         {
-            *part = (*argument).clone();
+            *node = (*argument).clone();
         }
         Ok(())
     })?;

@@ -13,7 +13,10 @@ use engine_rows::{Extracted, json_at, to_json};
 use crate::fault::wrong;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct JsonFunction(&'static str, Signature);
+struct JsonFunction {
+    name: &'static str,
+    signature: Signature,
+}
 
 const AS_JSON: &str = "json_extract";
 const TO_JSON: &str = "to_json";
@@ -28,16 +31,17 @@ pub(super) fn as_json(value: Expr) -> Expr {
 }
 
 fn function(name: &'static str, arguments: usize) -> ScalarUDF {
-    ScalarUDF::new_from_impl(JsonFunction(name, Signature::any(arguments, Volatility::Immutable)))
+    let signature = Signature::any(arguments, Volatility::Immutable);
+    ScalarUDF::new_from_impl(JsonFunction { name, signature })
 }
 
 impl ScalarUDFImpl for JsonFunction {
     fn name(&self) -> &str {
-        self.0
+        self.name
     }
 
     fn signature(&self) -> &Signature {
-        &self.1
+        &self.signature
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
@@ -50,12 +54,12 @@ impl ScalarUDFImpl for JsonFunction {
             .iter()
             .map(|value| value.to_array(call.number_rows))
             .collect::<Result<Vec<ArrayRef>>>()?;
-        let texts = match arrays.as_slice() {
-            [values, paths] if self.0 == AS_TEXT => json_at(values, paths, Extracted::Text),
-            [values, paths] => json_at(values, paths, Extracted::Json),
-            [values] => to_json(values),
-            _ => Err(wrong(format!("{} needs a value", self.0))),
+        let strings = match arrays.as_slice() {
+            [values, paths] if self.name == AS_TEXT => json_at(values, paths, Extracted::Text)?,
+            [values, paths] => json_at(values, paths, Extracted::Json)?,
+            [values] => to_json(values)?,
+            _ => return Err(wrong(format!("{} needs a value", self.name))),
         };
-        Ok(ColumnarValue::Array(Arc::new(texts?)))
+        Ok(ColumnarValue::Array(Arc::new(strings)))
     }
 }

@@ -1,4 +1,4 @@
-//! The functions of `DuckDB` that `DataFusion` has under another name or in another form.
+//! Rewrites calls of `DuckDB` functions that `DataFusion` has under another name or in another form.
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
@@ -31,7 +31,7 @@ const RENAMED: [(&str, &str); 18] = [
     ("ucase", "upper"),
 ];
 
-/// Each function of one time, with its name in `date_part`.
+/// Functions that extract one part of a timestamp, each with the name of that part in `date_part`.
 const PARTS: [(&str, &str); 16] = [
     ("year", "year"),
     ("quarter", "quarter"),
@@ -53,7 +53,7 @@ const PARTS: [(&str, &str); 16] = [
 
 const SECONDS: [(&str, u32); 4] = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)];
 
-/// Returns the names of most functions here, for suggestions.
+/// Returns the names of most functions that this module rewrites, for "did you mean" hints.
 pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
     RENAMED.iter().chain(&PARTS).map(|(name, _)| *name).chain([
         "arg_max",
@@ -70,11 +70,12 @@ pub(super) fn expand(statement: &mut Statement) -> Result<()> {
 
 fn expand_one(expr: &mut Expr) -> Result<()> {
     let Expr::Function(function) = expr else { return operators::expand(expr) };
-    let name = function.name.to_string().to_lowercase();
-    let name = RENAMED.iter().find(|(known, _)| *known == name).map_or(&*name, |(_, other)| {
-        function.name = ObjectName::from(vec![Ident::new(*other)]);
-        other
-    });
+    let lowercase = function.name.to_string().to_lowercase();
+    let mut name = lowercase.as_str();
+    if let Some((_, target)) = RENAMED.iter().find(|(alias, _)| *alias == name) {
+        function.name = ObjectName::from(vec![Ident::new(*target)]);
+        name = target;
+    }
     if let Some(arguments) = arguments(function)
         && let Some(sql) = meaning(name, &arguments)?
     {
@@ -87,17 +88,18 @@ fn arguments(function: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &function.args else { return None };
     list.args
         .iter()
-        .map(
-            |one| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = one { Some(expr) } else { None },
-        )
+        .map(|argument| match argument {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+            _ => None,
+        })
         .collect()
 }
 
-/// Returns the SQL that a call stands for, with `$1` for its first argument.
+/// Returns the SQL template that a call expands to, with `$1` for its first argument.
 fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
     let first = || arguments.first().map(|first| first.to_string().to_lowercase()).unwrap_or_default();
     let sql = match (name, arguments.len()) {
-        (_, 1) if let Some((_, part)) = PARTS.iter().find(|(known, _)| *known == name) => {
+        (_, 1) if let Some((_, part)) = PARTS.iter().find(|(function, _)| *function == name) => {
             &format!("date_part('{part}', $1)::BIGINT")
         }
         ("epoch", 1) => "date_part('epoch', $1)",
@@ -105,14 +107,16 @@ fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
         ("monthname", 1) => "to_char($1, '%B')",
         ("date", 1) => "$1::DATE",
         ("date_diff" | "datediff", 3) => &boundaries(first().trim_matches('\'').trim_end_matches('s'))?,
-        // Buckets of months begin with a year, and all others on a Monday.
+        // As in `DuckDB`, buckets of months are aligned to the start of a year, and all others to a Monday.
         ("time_bucket", 2) if ["mon", "year", "quarter"].iter().any(|unit| first().contains(unit)) => {
             "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
         }
         ("time_bucket", 2) => "date_bin($1::INTERVAL, $2, '2000-01-03T00:00:00Z')",
         ("time_bucket", 3) => "date_bin($1::INTERVAL, $2, $3::TIMESTAMPTZ)",
-        // Without minutes, the hour would be lost.
-        ("to_timestamp", 2) if arguments.last().is_some_and(|form| lacks_minutes(&form.to_string())) => {
+        // The parser drops the hour if the format has no minutes, so zero minutes are appended.
+        ("to_timestamp", 2)
+            if arguments.last().is_some_and(|pattern| lacks_minutes(&pattern.to_string())) =>
+        {
             "to_timestamp($1 || ' 0', $2 || ' %M')"
         }
         ("avg" | "mean", 1) => "avg(double_if_decimal($1))",
@@ -136,41 +140,43 @@ fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
     Ok(Some(sql.to_owned()))
 }
 
-fn lacks_minutes(form: &str) -> bool {
-    (form.contains("%H") || form.contains("%I")) && !form.contains("%M")
+fn lacks_minutes(pattern: &str) -> bool {
+    (pattern.contains("%H") || pattern.contains("%I")) && !pattern.contains("%M")
 }
 
-/// Returns the SQL for how often a unit begins between two times.
+/// Returns the SQL template for `date_diff`: the number of unit boundaries between two timestamps.
 fn boundaries(unit: &str) -> Result<String> {
     let count = |time: &str| match unit {
         "year" => Some(format!("date_part('year', {time})::BIGINT")),
         "month" => Some(format!("(12 * date_part('year', {time}) + date_part('month', {time}))::BIGINT")),
         "millisecond" => Some(format!("epoch_ms({time})")),
         _ => {
-            let (_, seconds) = SECONDS.iter().find(|(known, _)| *known == unit)?;
+            let (_, seconds) = SECONDS.iter().find(|(name, _)| *name == unit)?;
             Some(format!("floor(date_part('epoch', {time}) / {seconds})::BIGINT"))
         }
     };
-    let both = count("$3").zip(count("$2")).map(|(end, start)| format!("({end} - {start})"));
-    both.ok_or_else(|| {
-        wrong("date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'")
-    })
-}
-
-/// Gives the `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` of a call to what it stands for.
-fn with_clauses(mut meant: Expr, call: &Function) -> Result<Expr> {
-    if let Expr::Function(function) = &mut meant {
-        function.over.clone_from(&call.over);
-        function.filter = match (function.filter.take(), &call.filter) {
-            (Some(own), Some(given)) => Some(Box::new(filled("$1 AND $2", &[&own, given])?)),
-            (own, given) => own.or_else(|| given.clone()),
-        };
-        if let (FunctionArguments::List(own), FunctionArguments::List(given)) =
-            (&mut function.args, &call.args)
-        {
-            own.duplicate_treatment = given.duplicate_treatment;
-            own.clauses.extend(given.clauses.iter().cloned());
+    match (count("$3"), count("$2")) {
+        (Some(end), Some(start)) => Ok(format!("({end} - {start})")),
+        _ => {
+            Err(wrong("date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'"))
         }
     }
-    Ok(meant)
+}
+
+/// Copies the `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` clauses of a call to its expansion.
+fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
+    if let Expr::Function(function) = &mut expansion {
+        function.over.clone_from(&call.over);
+        function.filter = match (function.filter.take(), &call.filter) {
+            (Some(expanded), Some(original)) => Some(Box::new(filled("$1 AND $2", &[&expanded, original])?)),
+            (expanded, original) => expanded.or_else(|| original.clone()),
+        };
+        if let (FunctionArguments::List(expanded), FunctionArguments::List(original)) =
+            (&mut function.args, &call.args)
+        {
+            expanded.duplicate_treatment = original.duplicate_treatment;
+            expanded.clauses.extend(original.clauses.iter().cloned());
+        }
+    }
+    Ok(expansion)
 }

@@ -1,7 +1,8 @@
-//! SQL as people write it for `DuckDB`.
+//! Translates `DuckDB`'s SQL dialect for `DataFusion`.
 //!
-//! Most differences are removed from the syntax tree, before `DataFusion` sees it. Those that depend on the types of values
-//! are removed by `typed` while it plans, and by `analyzer` afterwards. A difference that gives another result without an error comes first.
+//! Most differences are rewritten in the syntax tree, before `DataFusion` sees it. Type-dependent ones are handled by
+//! `expr_planner` during planning, and by `analyzer` afterwards. Differences that would silently change a result have
+//! the highest priority.
 
 mod analyzer;
 mod comparisons;
@@ -45,29 +46,30 @@ pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
         .collect()
 }
 
-/// What a translation has removed from a statement, and its plan still has to respect.
+/// Facts that translation removes from a statement, but that its plan must still respect.
 pub(crate) struct Translated {
-    /// The aliases of its results, as they were typed.
+    /// The aliases of the output columns, in their original case.
     pub(crate) aliases: Vec<String>,
     pub(crate) has_sorted_subquery: bool,
 }
 
-/// Translates a statement whose tables have these columns.
+/// Translates a statement in place. `columns` lists the columns of the tables that it reads.
 pub(crate) fn translate(
     statement: &mut Statement,
     columns: Columns,
     parameters: Option<&RawValue>,
 ) -> Result<Translated> {
     let names = Names::of(statement, columns.clone())?;
-    // Results are named after the query as it was typed, so this step is the first.
+    // This pass must come first, because output columns are named after the original query text.
     let mut selects = selects::Selects::new(&names);
     walk::walk(statement, &mut selects)?;
     let aliases =
         if let Statement::Query(query) = statement { selects::aliases(&query.body) } else { Vec::new() };
     let translated = Translated { aliases, has_sorted_subquery: selects.has_sorted_subquery };
-    // That step has added names.
+    // Collect the names again, because the first pass has added aliases.
     let mut names = Names::of(statement, columns)?;
     walk::walk(statement, &mut names)?;
     parameters::fill_in(statement, parameters)?;
-    macros::expand(statement).map(|()| translated)
+    macros::expand(statement)?;
+    Ok(translated)
 }

@@ -1,7 +1,8 @@
-//! The names in a query. Upper and lower case do not count, so each name gets the spelling of what it means.
+//! Case-insensitive name resolution: rewrites each identifier to the exact spelling of the column or table that it
+//! refers to.
 //!
-//! The names of a table's columns differ in more than case. An alias takes the spelling of the first column of its name,
-//! so only two tables can make a name unclear.
+//! The columns of one table never differ only in case, and an alias takes the spelling of the first column with its
+//! name. So a name can be ambiguous only between two tables.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,71 +15,77 @@ use datafusion::sql::sqlparser::ast::{
 use crate::dialect::walk::{Visitor, walk};
 use crate::fault::wrong;
 
-/// A table that a query names.
+/// A table reference in a query.
 pub(crate) struct Relation {
-    /// The one name under which the query has it now.
+    /// The single identifier, including any namespace, by which the rewritten query refers to the table.
     pub(crate) spelled: String,
     pub(crate) namespace: Option<String>,
     pub(crate) name: String,
-    /// Whether a `WITH` defines this name.
+    /// Whether a common table expression (CTE) defines this name.
     pub(crate) is_defined: bool,
 }
 
+/// The name of each table, with the names of its columns.
 pub(crate) type Columns = Vec<(String, Vec<String>)>;
 
-/// The spellings of names, by their lower case.
+/// The spellings of the column and table names in a statement, keyed by their lowercase form.
 #[derive(Default)]
 pub(super) struct Names {
     columns: HashMap<String, Vec<String>>,
     tables: HashMap<String, Vec<String>>,
-    /// The columns of each table of the daemon, by the name that the query has for it.
+    /// The columns of each table from the server, by the name that the query uses for the table.
     of_tables: Columns,
-    /// The names that `WITH` defines.
+    /// The names of the common table expressions (CTEs).
     defined: Vec<String>,
 }
 
-/// Returns the tables that a statement names, and joins each one's namespace and name into one.
+/// Returns the table references of a statement, and rewrites each `namespace.name` to one quoted identifier.
 pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
-    struct Relations(Vec<String>, Vec<Relation>);
+    struct Relations {
+        cte_names: Vec<String>,
+        found: Vec<Relation>,
+    }
 
     impl Visitor for Relations {
         fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-            let TableFactor::Table { name: whole, alias, args: None, .. } = factor else {
+            let TableFactor::Table { name: full_name, alias, args: None, .. } = factor else {
                 return Ok(());
             };
-            let parts: Vec<Ident> = whole.0.iter().filter_map(ObjectNamePart::as_ident).cloned().collect();
+            let parts: Vec<Ident> =
+                full_name.0.iter().filter_map(ObjectNamePart::as_ident).cloned().collect();
             let (namespace, mut name) = match &parts[..] {
                 [name] => (None, name.clone()),
                 [namespace, name] => (Some(namespace.value.clone()), name.clone()),
                 _ => {
-                    return Err(wrong(format!("a table is NAME or NAMESPACE.NAME, and not {whole}")));
+                    return Err(wrong(format!("a table is NAME or NAMESPACE.NAME, and not {full_name}")));
                 }
             };
-            let defined = self
-                .0
-                .iter()
-                .find(|own| namespace.is_none() && own.to_lowercase() == name.value.to_lowercase());
-            let plain = defined.unwrap_or(&name.value).clone();
+            let cte = match namespace {
+                Some(_) => None,
+                None => self.cte_names.iter().find(|cte| cte.to_lowercase() == name.value.to_lowercase()),
+            };
+            let bare_name = cte.unwrap_or(&name.value).clone();
             if let Some(namespace) = &namespace {
                 alias.get_or_insert_with(|| alias_of(name.clone()));
-                name.value = format!("{namespace}.{plain}");
+                name.value = format!("{namespace}.{bare_name}");
             } else {
-                name.value.clone_from(&plain);
+                name.value.clone_from(&bare_name);
             }
-            self.1.push(Relation {
+            self.found.push(Relation {
                 spelled: name.value.clone(),
                 namespace,
-                name: plain,
-                is_defined: defined.is_some(),
+                name: bare_name,
+                is_defined: cte.is_some(),
             });
-            *whole = ObjectName::from(vec![Ident { quote_style: Some('"'), ..name }]);
+            *full_name = ObjectName::from(vec![Ident { quote_style: Some('"'), ..name }]);
             Ok(())
         }
     }
 
-    let mut found = Relations(Names::of(statement, Vec::new())?.defined, Vec::new());
-    walk(statement, &mut found)?;
-    Ok(found.1)
+    let cte_names = Names::of(statement, Vec::new())?.defined;
+    let mut collector = Relations { cte_names, found: Vec::new() };
+    walk(statement, &mut collector)?;
+    Ok(collector.found)
 }
 
 pub(super) fn is_same(name: &Ident, other: &Ident) -> bool {
@@ -89,13 +96,13 @@ pub(super) fn alias_of(name: Ident) -> TableAlias {
     TableAlias { explicit: true, name, columns: Vec::new(), at: None }
 }
 
-/// Returns a name that is not taken, such as `id` or `id_1`, and takes it.
+/// Returns the first of `name`, `name_1`, `name_2` and so on that is not in `taken`, ignoring case, and adds it there.
 pub(crate) fn free_name(name: &str, taken: &mut HashSet<String>) -> String {
     let mut names = [name.to_owned()].into_iter().chain((1..).map(|number| format!("{name}_{number}")));
     names.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default()
 }
 
-/// Returns the name by which the rest of a query calls a table.
+/// Returns the name by which the rest of the query refers to a table: its alias, if it has one.
 pub(super) fn name_of(factor: &TableFactor) -> Option<&Ident> {
     match factor {
         TableFactor::Table { alias: None, name, .. } => name.0.last()?.as_ident(),
@@ -118,17 +125,20 @@ fn add(spellings: &mut HashMap<String, Vec<String>>, name: &str) {
 }
 
 fn add_alias(spellings: &mut HashMap<String, Vec<String>>, name: &Ident) {
-    let known = spellings.entry(name.value.to_lowercase()).or_default();
-    known.push(known.first().unwrap_or(&name.value).clone());
+    let variants = spellings.entry(name.value.to_lowercase()).or_default();
+    variants.push(variants.first().unwrap_or(&name.value).clone());
 }
 
-/// Returns whether the name is known.
+/// Rewrites `name` to its first known spelling, unless it already matches one exactly. Returns whether the name is
+/// known.
 fn respell(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
-    let known = spellings.get(&name.value.to_lowercase());
-    if let Some(first) = known.filter(|known| !known.contains(&name.value)).and_then(|known| known.first()) {
+    let Some(variants) = spellings.get(&name.value.to_lowercase()) else { return false };
+    if !variants.contains(&name.value)
+        && let Some(first) = variants.first()
+    {
         name.value.clone_from(first);
     }
-    known.is_some()
+    true
 }
 
 impl Names {
@@ -141,12 +151,12 @@ impl Names {
         Ok(names)
     }
 
-    /// Returns how many columns and aliases have a name.
+    /// Returns how many columns and aliases have this name, ignoring case.
     pub(super) fn meanings(&self, name: &str) -> usize {
         self.columns.get(&name.to_lowercase()).map_or(0, Vec::len)
     }
 
-    /// Returns the columns of a table, unless the query itself makes it.
+    /// Returns the columns of a table, or `None` for a CTE, a subquery or a table function.
     fn columns_of(&self, factor: &TableFactor) -> Option<&[String]> {
         let TableFactor::Table { name, args: None, .. } = factor else { return None };
         let name = name.0.last()?.as_ident().filter(|name| !self.defined.contains(&name.value))?;
@@ -158,19 +168,17 @@ impl Names {
     }
 
     pub(super) fn spelling_in(&self, table: &TableFactor, name: &Ident) -> Ident {
-        let own = self
-            .columns_of(table)
-            .into_iter()
-            .flatten()
-            .find(|column| column.to_lowercase() == name.value.to_lowercase());
-        Ident::with_quote('"', own.unwrap_or(&name.value))
+        let columns = self.columns_of(table).unwrap_or_default();
+        let spelling = columns.iter().find(|column| column.to_lowercase() == name.value.to_lowercase());
+        Ident::with_quote('"', spelling.unwrap_or(&name.value))
     }
 
     pub(super) fn is_table(&self, name: &Ident) -> bool {
         self.tables.contains_key(&name.value.to_lowercase())
     }
 
-    /// Respells the table and the column at the start of a path. The fields of structs are left to the planner, which knows them.
+    /// Normalizes the case of the table and column at the start of a path. Struct fields are left to the planner, which
+    /// knows their types.
     fn respell_path<'i>(&self, mut path: impl Iterator<Item = &'i mut Ident>) {
         let Some(first) = path.next() else { return };
         match path.next() {
@@ -195,19 +203,25 @@ struct Collector<'n>(&'n mut Names);
 
 impl Visitor for Collector<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
-        for defined in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.0.defined.push(defined.alias.name.value.clone());
-            defined.alias.columns.iter().for_each(|column| add_alias(&mut self.0.columns, &column.name));
+        let Some(with) = &query.with else { return Ok(()) };
+        for cte in &with.cte_tables {
+            self.0.defined.push(cte.alias.name.value.clone());
+            for column in &cte.alias.columns {
+                add_alias(&mut self.0.columns, &column.name);
+            }
         }
         Ok(())
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        name_of(factor).inspect(|name| add(&mut self.0.tables, &name.value));
-        alias_in(factor)
-            .iter()
-            .flat_map(|alias| &alias.columns)
-            .for_each(|column| add_alias(&mut self.0.columns, &column.name));
+        if let Some(name) = name_of(factor) {
+            add(&mut self.0.tables, &name.value);
+        }
+        if let Some(alias) = alias_in(factor) {
+            for column in &alias.columns {
+                add_alias(&mut self.0.columns, &column.name);
+            }
+        }
         Ok(())
     }
 
@@ -238,14 +252,15 @@ pub(super) fn last_field(expr: &Expr) -> Option<&Ident> {
     }
 }
 
-/// Respells the names.
+/// The pass that normalizes the case of identifiers.
 impl Visitor for Names {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
             Expr::Identifier(name) => self.respell_path([name].into_iter()),
             Expr::CompoundIdentifier(path) => self.respell_path(path.iter_mut()),
             Expr::CompoundFieldAccess { root, access_chain } => {
-                // The names before the first bracket are a path like any other. `DataFusion` wants the later ones as texts.
+                // The names before the first subscript form an ordinary compound identifier. `DataFusion` needs the
+                // later ones as string literals.
                 if let Expr::Identifier(first) = &**root {
                     let mut path = vec![first.clone()];
                     while let Some(AccessExpr::Dot(Expr::Identifier(next))) = access_chain.first() {
@@ -266,23 +281,21 @@ impl Visitor for Names {
     }
 
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
-        for column in query
-            .with
-            .iter_mut()
-            .flat_map(|with| &mut with.cte_tables)
-            .flat_map(|defined| &mut defined.alias.columns)
-        {
-            respell(&self.columns, &mut column.name);
+        let Some(with) = &mut query.with else { return Ok(()) };
+        for cte in &mut with.cte_tables {
+            for column in &mut cte.alias.columns {
+                respell(&self.columns, &mut column.name);
+            }
         }
         Ok(())
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        if let TableFactor::Table { alias, .. }
-        | TableFactor::Derived { alias, .. }
-        | TableFactor::UNNEST { alias, .. } = factor
+        if let TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. }
+        | TableFactor::UNNEST { alias: Some(alias), .. } = factor
         {
-            for column in alias.iter_mut().flat_map(|alias| &mut alias.columns) {
+            for column in &mut alias.columns {
                 respell(&self.columns, &mut column.name);
             }
         }
@@ -296,7 +309,9 @@ impl Visitor for Names {
             }
             if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _) = item
             {
-                table.0.iter_mut().filter_map(ident_in).for_each(|name| _ = respell(&self.tables, name));
+                for name in table.0.iter_mut().filter_map(ident_in) {
+                    respell(&self.tables, name);
+                }
             }
             if let SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options) = item {
                 match &mut options.opt_exclude {
@@ -304,8 +319,10 @@ impl Visitor for Names {
                     Some(ExcludeSelectItem::Multiple(names)) => self.respell_columns(names),
                     None => {}
                 }
-                for replaced in options.opt_replace.iter_mut().flat_map(|replace| &mut replace.items) {
-                    respell(&self.columns, &mut replaced.column_name);
+                if let Some(replace) = &mut options.opt_replace {
+                    for item in &mut replace.items {
+                        respell(&self.columns, &mut item.column_name);
+                    }
                 }
             }
         }

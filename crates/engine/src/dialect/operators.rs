@@ -1,4 +1,4 @@
-//! The operators and casts that mean something else in `DataFusion` than in `DuckDB`.
+//! Rewrites the operators and casts whose semantics differ between `DuckDB` and `DataFusion`.
 
 use std::mem;
 
@@ -11,19 +11,19 @@ use crate::dialect::times::with_seconds;
 const MATCHES: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
 const DIFFERS: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
 
-/// Each conjunct counts towards the limit on the depth of a query.
+/// The longest list that is expanded into a conjunction. Each conjunct counts towards the query's nesting limit.
 const CONJUNCTS_MAX: usize = 16;
 
 pub(super) fn expand(expr: &mut Expr) -> Result<()> {
-    let taken = |part: &mut Expr| mem::replace(part, Expr::value(Value::Null));
+    let take_expr = |operand: &mut Expr| mem::replace(operand, Expr::value(Value::Null));
     match expr {
         Expr::BinaryOp { left, op, right } if let Some(sql) = meaning(op) => {
-            *expr = filled(sql, &[&taken(left), &taken(right)])?;
+            *expr = filled(sql, &[&take_expr(left), &take_expr(right)])?;
         }
         Expr::SimilarTo { negated, expr: text, pattern, .. } => {
             *expr = filled(if *negated { DIFFERS } else { MATCHES }, &[text, pattern])?;
         }
-        // The planner sees to comparisons.
+        // Expanded into plain comparisons, whose operands the planner hook coerces.
         Expr::Between { expr: value, negated, low, high } => {
             *expr = filled(
                 if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
@@ -33,18 +33,19 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         // `DataFusion`'s ANY ignores the NULLs of a list, unlike its ALL.
         Expr::AnyOp { left, compare_op, right, .. } if !matches!(**right, Expr::Subquery(_)) => {
             if let Some(opposite) = opposite(compare_op) {
-                *expr = filled("NOT $1", &[&compare_with_all(taken(left), &opposite, taken(right))?])?;
+                *expr =
+                    filled("NOT $1", &[&compare_with_all(take_expr(left), &opposite, take_expr(right))?])?;
             }
         }
         Expr::AllOp { left, compare_op, right }
             if matches!(**right, Expr::Array(_)) && opposite(compare_op).is_some() =>
         {
-            *expr = compare_with_all(taken(left), compare_op, taken(right))?;
+            *expr = compare_with_all(take_expr(left), compare_op, take_expr(right))?;
         }
-        // Without ESCAPE, a backslash is a letter like any other.
+        // Without ESCAPE, `DuckDB` treats a backslash as an ordinary character.
         Expr::Like { pattern, escape_char: None, any: false, .. }
         | Expr::ILike { pattern, escape_char: None, any: false, .. } => {
-            **pattern = filled(r"replace($1, '\', '\\')", &[&taken(pattern)])?;
+            **pattern = filled(r"replace($1, '\', '\\')", &[&take_expr(pattern)])?;
         }
         // A negative start counts from the end.
         Expr::Substring { expr: text, substring_from: Some(start), .. }
@@ -54,9 +55,9 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         }
         Expr::Extract { field, expr: time, .. } => {
             let field = Expr::value(Value::SingleQuotedString(field.to_string().replace('\'', "")));
-            *expr = filled("date_part($1, $2)", &[&field, &taken(time)])?;
+            *expr = filled("date_part($1, $2)", &[&field, &take_expr(time)])?;
         }
-        Expr::AtTimeZone { .. } => *expr = filled("in_utc($1)", &[&taken(expr)])?,
+        Expr::AtTimeZone { .. } => *expr = filled("in_utc($1)", &[&take_expr(expr)])?,
         Expr::Value(ValueWithSpan { value: Value::Number(number, _), .. }) => {
             if let Some(decimal) = exact_if_large(&number.replace('_', "")) {
                 *expr = filled(&decimal, &[])?;
@@ -67,7 +68,7 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         }
         Expr::Cast { expr: value, data_type, .. } => match (data_type, &mut **value) {
             (DataType::Timestamp(..), Expr::Value(text)) => add_seconds(text),
-            (DataType::JSON, value) => *expr = filled("json_extract($1, '$')", &[&taken(value)])?,
+            (DataType::JSON, value) => *expr = filled("json_extract($1, '$')", &[&take_expr(value)])?,
             _ => {}
         },
         _ => {}
@@ -75,7 +76,8 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
     Ok(())
 }
 
-/// A list literal becomes ordinary comparisons, which convert their operands and prune files.
+/// Builds `value <comparison> ALL(list)`. A list literal becomes ordinary comparisons, which coerce their operands and
+/// can prune files.
 fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Result<Expr> {
     let elements = match list {
         Expr::Array(array) if *comparison == BinaryOperator::NotEq && !array.elem.is_empty() => {
@@ -84,12 +86,16 @@ fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Res
         Expr::Array(array) if array.elem.len() <= CONJUNCTS_MAX => array.elem,
         list => return filled(&format!("$1 {comparison} ALL($2)"), &[&value, &list]),
     };
-    let mut all = Expr::value(Value::Boolean(true));
+    let mut conjunction = Expr::value(Value::Boolean(true));
     for element in &elements {
-        let one = filled(&format!("$1 {comparison} $2"), &[&value, element])?;
-        all = Expr::BinaryOp { left: Box::new(all), op: BinaryOperator::And, right: Box::new(one) };
+        let conjunct = filled(&format!("$1 {comparison} $2"), &[&value, element])?;
+        conjunction = Expr::BinaryOp {
+            left: Box::new(conjunction),
+            op: BinaryOperator::And,
+            right: Box::new(conjunct),
+        };
     }
-    Ok(all)
+    Ok(conjunction)
 }
 
 fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
@@ -121,7 +127,8 @@ fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
     })
 }
 
-/// Returns a decimal for a literal that `DataFusion` would read as a double, although it has too many digits before its point.
+/// Returns a `DECIMAL` cast for a literal that `DataFusion` would parse as a double, although its integer part has too
+/// many digits for one.
 fn exact_if_large(number: &str) -> Option<String> {
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits = integer.len() + fraction.len();

@@ -1,4 +1,4 @@
-//! Puts the values of parameters into a statement. They become literals of its tree, so none can change the query.
+//! Binds query parameters. Their values become literals in the syntax tree, so SQL injection is impossible.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -17,20 +17,23 @@ pub(super) fn fill_in(statement: &mut Statement, parameters: Option<&RawValue>) 
     let mut used = HashSet::new();
     rewrite_exprs(statement, |expr| {
         let Expr::Value(value) = expr else { return Ok(()) };
-        let Value::Placeholder(mark) = value.value.clone() else { return Ok(()) };
-        let Some((name, json)) = parameters.get_key_value(mark.trim_start_matches(['$', ':', '?'])) else {
-            let fault = Fault::new(Cause::Query, format!("the parameter {mark} has no value"));
-            return Err(unknown(fault, &mark, std::iter::empty()));
+        let Value::Placeholder(placeholder) = value.value.clone() else { return Ok(()) };
+        let Some((name, json)) = parameters.get_key_value(placeholder.trim_start_matches(['$', ':', '?']))
+        else {
+            let error = Fault::new(Cause::Query, format!("the parameter {placeholder} has no value"));
+            return Err(unknown(error, &placeholder, std::iter::empty()));
         };
         used.insert(name);
         *expr = literal(json)?;
         Ok(())
     })?;
-    let unused = parameters.keys().find(|name| !used.contains(name));
-    unused.map_or(Ok(()), |name| Err(wrong(format!("the query has no parameter ${name}"))))
+    if let Some(name) = parameters.keys().find(|name| !used.contains(name)) {
+        return Err(wrong(format!("the query has no parameter ${name}")));
+    }
+    Ok(())
 }
 
-/// The elements of an array are named by their positions, from 1.
+/// Parses the parameters, which are a JSON object or array. Array elements are named by their 1-based position.
 fn by_name(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
     if !json.starts_with('[') {
         return serde_json::from_str(json);
@@ -40,12 +43,14 @@ fn by_name(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
 }
 
 fn literal(json: &RawValue) -> Result<Expr> {
-    let (json, unread) =
-        (json.get(), |error: serde_json::Error| wrong(format!("a parameter cannot be read: {error}")));
+    let json = json.get();
+    let invalid = |error: serde_json::Error| wrong(format!("a parameter cannot be read: {error}"));
     match json.as_bytes().first() {
-        Some(b'"') => Ok(Expr::value(Value::SingleQuotedString(serde_json::from_str(json).map_err(unread)?))),
+        Some(b'"') => {
+            Ok(Expr::value(Value::SingleQuotedString(serde_json::from_str(json).map_err(invalid)?)))
+        }
         Some(b'[') => {
-            let items: Vec<&RawValue> = serde_json::from_str(json).map_err(unread)?;
+            let items: Vec<&RawValue> = serde_json::from_str(json).map_err(invalid)?;
             Ok(Expr::Array(Array {
                 elem: items.into_iter().map(literal).collect::<Result<_>>()?,
                 named: false,
@@ -54,7 +59,7 @@ fn literal(json: &RawValue) -> Result<Expr> {
         Some(b'{') => {
             Err(wrong("a parameter is a text, a number, true, false, null or an array, and not an object"))
         }
-        // SQL writes numbers and the three words as JSON does.
+        // Numbers, `true`, `false` and `null` have the same syntax in JSON and SQL.
         _ => expression(json),
     }
 }

@@ -1,4 +1,5 @@
-//! What `DuckDB` allows in a `SELECT` and `DataFusion` does not, and the names that it gives to results.
+//! Rewrites the forms of `SELECT` that `DuckDB` allows and `DataFusion` does not, and names output columns as `DuckDB`
+//! does.
 
 use std::collections::HashSet;
 
@@ -16,18 +17,18 @@ use crate::fault::wrong;
 
 pub(super) struct Selects<'n> {
     names: &'n Names,
-    /// How many subqueries have got a name.
+    /// The number of subquery aliases generated so far.
     named: u32,
     pub(super) has_sorted_subquery: bool,
 }
 
 impl Visitor for Selects<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
-        query
-            .with
-            .iter_mut()
-            .flat_map(|with| &mut with.cte_tables)
-            .for_each(|defined| self.keep_order(&mut defined.query));
+        if let Some(with) = &mut query.with {
+            for cte in &mut with.cte_tables {
+                self.keep_order(&mut cte.query);
+            }
+        }
         self.translate(&mut query.body, &mut query.order_by)
     }
 
@@ -50,14 +51,15 @@ impl Selects<'_> {
 
     fn translate(&mut self, body: &mut SetExpr, order: &mut Option<OrderBy>) -> Result<()> {
         match body {
-            // `DataFusion` miscounts the rows that are there several times.
+            // `DataFusion` miscounts duplicate rows in `INTERSECT ALL` and `EXCEPT ALL`.
             SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. }
                 if *op != SetOperator::Union =>
             {
                 Err(wrong(format!("{op} works here only without ALL")))
             }
             SetExpr::SetOperation { left, right, .. } => {
-                [left, right].into_iter().try_for_each(|side| self.translate(side, &mut None))
+                self.translate(left, &mut None)?;
+                self.translate(right, &mut None)
             }
             SetExpr::Select(select) => {
                 self.name_subqueries(select);
@@ -70,12 +72,12 @@ impl Selects<'_> {
         }
     }
 
-    /// `DataFusion` ignores the order of a subquery that has no limit.
+    /// Adds a huge limit to a sorted subquery, because `DataFusion` drops an `ORDER BY` that has no limit there.
     fn keep_order(&mut self, subquery: &mut Query) {
         if subquery.order_by.is_some() {
-            let all = Some(Expr::value(Value::Number((1_u64 << 40).to_string(), false)));
+            let unlimited = Some(Expr::value(Value::Number((1_u64 << 40).to_string(), false)));
             subquery.limit_clause.get_or_insert(LimitClause::LimitOffset {
-                limit: all,
+                limit: unlimited,
                 offset: None,
                 limit_by: Vec::new(),
             });
@@ -83,7 +85,8 @@ impl Selects<'_> {
         }
     }
 
-    /// `DataFusion` cannot join a subquery without a name to a table that has one of its columns.
+    /// Gives each anonymous subquery an alias. Without one, `DataFusion` cannot join it to a table that has a column of
+    /// the same name.
     fn name_subqueries(&mut self, select: &mut Select) {
         for tables in &mut select.from {
             for factor in [&mut tables.relation]
@@ -98,9 +101,9 @@ impl Selects<'_> {
         }
     }
 
-    /// Calls `customer.city` `city`, and any other expression by its text.
+    /// Names the output columns: `customer.city` becomes `city`, and any other expression is named by its SQL text.
     fn name_results(&self, select: &mut Select) {
-        let has_star = select
+        let has_wildcard = select
             .projection
             .iter()
             .any(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)));
@@ -128,56 +131,61 @@ impl Selects<'_> {
                 }
                 _ => (last_field(expr).map_or_else(|| expr.to_string(), |name| name.value.clone()), false),
             };
-            // A star may bring a column of the same name.
-            if has_star
+            // A wildcard may expand to a column with the same name.
+            if has_wildcard
                 && self.names.meanings(&name) > usize::from(last_field(expr).is_some())
                 && !matches!(expr, Expr::CompoundIdentifier(_) if is_column)
             {
                 taken.insert(name.to_lowercase());
             }
-            let free = free_name(&name, &mut taken);
-            if !is_column || free != name {
-                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', free) };
+            let unique = free_name(&name, &mut taken);
+            if !is_column || unique != name {
+                *item =
+                    SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', unique) };
             }
         }
     }
 
-    /// Lets `WHERE` and later results use an alias, unless something else has its name.
+    /// Resolves lateral column aliases: `WHERE` and later select items may use an alias, unless another column or alias
+    /// has the same name.
     fn resolve_aliases(&self, select: &mut Select) {
-        let mut known: Vec<(String, Expr)> = Vec::new();
-        let resolve = |within: &mut Expr, known: &[(String, Expr)]| {
-            replace(within, |expr, _| {
+        let mut definitions: Vec<(String, Expr)> = Vec::new();
+        let resolve = |target: &mut Expr, definitions: &[(String, Expr)]| {
+            replace(target, |expr, _| {
                 let Expr::Identifier(name) = expr else { return None };
-                let (_, meant) = known.iter().find(|(alias, _)| *alias == name.value.to_lowercase())?;
-                Some(Expr::Nested(Box::new(meant.clone())))
+                let (_, definition) =
+                    definitions.iter().find(|(alias, _)| *alias == name.value.to_lowercase())?;
+                Some(Expr::Nested(Box::new(definition.clone())))
             });
         };
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { expr, alias } = item {
-                resolve(expr, &known);
+                resolve(expr, &definitions);
                 if self.names.meanings(&alias.value) == 1 {
-                    known.push((alias.value.to_lowercase(), expr.clone()));
+                    definitions.push((alias.value.to_lowercase(), expr.clone()));
                 }
             }
         }
-        // In `sum(x) AS x … HAVING x > 1`, the name can only mean the result.
+        // In `sum(x) AS x … HAVING x > 1`, an `x` outside of a function call can only refer to the alias.
         let Select { having, projection, .. } = select;
         replace(having, |expr, is_in_call| {
             let Expr::Identifier(name) = expr else { return None };
             projection.iter().find_map(|item| match item {
-                SelectItem::ExprWithAlias { expr: meant @ Expr::Function(_), alias }
+                SelectItem::ExprWithAlias { expr: definition @ Expr::Function(_), alias }
                     if !is_in_call && is_same(alias, name) =>
                 {
-                    Some(meant.clone())
+                    Some(definition.clone())
                 }
                 _ => None,
             })
         });
-        select.selection.iter_mut().for_each(|condition| resolve(condition, &known));
+        if let Some(condition) = &mut select.selection {
+            resolve(condition, &definitions);
+        }
     }
 }
 
-/// Returns the aliases of the results of a query.
+/// Returns the aliases of a query's output columns.
 pub(super) fn aliases(body: &SetExpr) -> Vec<String> {
     match body {
         SetExpr::Select(select) => select.projection.iter().filter_map(alias_in).map(str::to_owned).collect(),

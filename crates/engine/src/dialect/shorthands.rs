@@ -1,4 +1,5 @@
-//! Spells out, word by word, what `DuckDB` lets people leave out and the parser does not.
+//! Expands, at the token level, the `DuckDB` shorthands that the parser lacks: `FROM` without `SELECT *`, `FILTER`
+//! without `WHERE`, keywords as field names, and `?` placeholders.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,12 +8,13 @@ const SET_OPERATORS: [Keyword; 3] = [Keyword::UNION, Keyword::EXCEPT, Keyword::I
 
 pub(super) fn spelled_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let (mut all, mut marks) = (Vec::<TokenWithSpan>::new(), 0);
+    let mut output = Vec::<TokenWithSpan>::new();
+    let mut placeholders = 0;
     // For each open parenthesis, whether a query may begin in it at the next `FROM`.
     let mut may_begin = vec![true];
     let mut rest = tokens.into_iter();
     while let Some(mut next) = rest.next() {
-        let before = |back: usize| all.iter().nth_back(back).map_or(&Token::EOF, |token| &token.token);
+        let before = |back: usize| output.iter().nth_back(back).map_or(&Token::EOF, |token| &token.token);
         let mut added = Vec::new();
         if (before(2), keyword(before(1)), before(0)) == (&Token::RParen, Keyword::FILTER, &Token::LParen)
             && keyword(&next.token) != Keyword::WHERE
@@ -20,11 +22,11 @@ pub(super) fn spelled_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             added.push(Token::make_keyword("WHERE"));
         }
         match &mut next.token {
-            // Any word may name a field. The parser would take `votes.null` for null.
+            // Any keyword may be a field name. The parser would read `votes.null` as NULL.
             Token::Word(word) if *before(0) == Token::Period => word.keyword = Keyword::NoKeyword,
-            Token::Placeholder(mark) if mark == "?" => {
-                marks += 1;
-                *mark = format!("${marks}");
+            Token::Placeholder(placeholder) if placeholder == "?" => {
+                placeholders += 1;
+                *placeholder = format!("${placeholders}");
             }
             Token::LParen => {
                 let first = rest.as_slice().first().map(|first| keyword(&first.token));
@@ -41,10 +43,10 @@ pub(super) fn spelled_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             }
             _ => {}
         }
-        all.extend(added.into_iter().map(|token| TokenWithSpan::new(token, next.span)));
-        all.push(next);
+        output.extend(added.into_iter().map(|token| TokenWithSpan::new(token, next.span)));
+        output.push(next);
     }
-    all
+    output
 }
 
 fn keyword(token: &Token) -> Keyword {
@@ -54,10 +56,15 @@ fn keyword(token: &Token) -> Keyword {
 /// Returns whether a `SELECT` follows in the same query.
 fn has_select(rest: &[TokenWithSpan]) -> bool {
     let mut depth = 0;
-    let own = rest.iter().map_while(|next| {
+    for next in rest {
         depth += i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);
         let word = if depth == 0 { keyword(&next.token) } else { Keyword::NoKeyword };
-        (depth >= 0 && !SET_OPERATORS.contains(&word)).then_some(word)
-    });
-    own.into_iter().any(|word| word == Keyword::SELECT)
+        if depth < 0 || SET_OPERATORS.contains(&word) {
+            return false;
+        }
+        if word == Keyword::SELECT {
+            return true;
+        }
+    }
+    false
 }

@@ -1,4 +1,4 @@
-//! Times as people type them, and lengths of time in a form that can be compared.
+//! Completes timestamp literals, and parses and normalises intervals so that they compare correctly.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayN
 
 const DAY_NS: i128 = 86_400_000_000_000;
 
-/// Turns `2026-03-01 09:00` into `2026-03-01 09:00:00`, and leaves any other text as it is.
+/// Turns `2026-03-01 09:00` into `2026-03-01 09:00:00`, and leaves any other string unchanged.
 pub(super) fn with_seconds(time: &str) -> String {
     match time.split_at_checked("2026-03-01 09:00".len()) {
         Some((start, zone)) if start.get(13..14) == Some(":") && !zone.starts_with(':') => {
@@ -29,8 +29,8 @@ pub(super) fn is_interval(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
 }
 
-/// Normalises an interval to days and the rest, with 30 days for a month. Arrow compares the months first and then the
-/// days, so it takes 48 hours for less than a day.
+/// Returns a sort key for an interval: days plus nanoseconds, with 30 days to a month. Arrow compares months, days and
+/// nanoseconds in that order, so it would rank 48 hours below one day.
 pub(super) fn interval_key(value: Expr, data_type: &DataType) -> Expr {
     let function = from_kernel("in_days", [INTERVAL], INTERVAL, |[intervals]| {
         let keys: IntervalMonthDayNanoArray =
@@ -48,7 +48,7 @@ pub(super) fn parse_interval(text: Expr) -> Expr {
     function.call(vec![text])
 }
 
-/// Gives NULL for a string that is no interval.
+/// Like `parse_interval`, but evaluates to NULL for an invalid string.
 pub(super) fn try_parse_interval(text: Expr) -> Expr {
     let function = from_kernel("try_parse_interval", [DataType::Utf8], INTERVAL, |[texts]| {
         let intervals = texts.as_string::<i32>().iter().map(|text| parse(text?).ok());
@@ -65,6 +65,10 @@ fn parse(text: &str) -> Result<IntervalMonthDayNano> {
 
 fn in_days(interval: IntervalMonthDayNano) -> Option<IntervalMonthDayNano> {
     let days = i128::from(interval.months) * 30 + i128::from(interval.days);
-    let all = days * DAY_NS + i128::from(interval.nanoseconds);
-    Some(IntervalMonthDayNano::new(0, (all / DAY_NS).try_into().ok()?, (all % DAY_NS).try_into().ok()?))
+    let total_ns = days * DAY_NS + i128::from(interval.nanoseconds);
+    Some(IntervalMonthDayNano::new(
+        0,
+        (total_ns / DAY_NS).try_into().ok()?,
+        (total_ns % DAY_NS).try_into().ok()?,
+    ))
 }

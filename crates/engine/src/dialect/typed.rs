@@ -1,5 +1,5 @@
-//! The differences from `DuckDB` that depend on the types of values. `DataFusion` would let whole numbers overflow in silence,
-//! and would cut the fraction off a quotient.
+//! A planner hook for the type-dependent differences from `DuckDB`. For example, `DataFusion` would let integers
+//! overflow silently, and would truncate integer division.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::dialect::times::{INTERVAL, interval_key};
 use crate::fault::{unknown, wrong};
 use engine_rows::sql_name;
 
-/// The planner replaces each call of these. They are registered only so that their names are known.
+/// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
 const REPLACED: [&str; 4] = ["double_if_decimal", "widened_if_whole", "in_utc", "epoch_ms"];
 
 #[derive(Debug)]
@@ -65,11 +65,12 @@ impl ExprPlanner for Typed {
             Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
         };
         let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
-        // Finding a type walks the whole expression, which would take long in a condition with thousands of parts.
+        // Type inference walks the whole expression, which would be slow for a predicate with thousands of terms.
         if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }
-        let [left, right] = [raw.left, raw.right].map(|side| Operand::new(side, schema));
+        let left = Operand::new(raw.left, schema);
+        let right = Operand::new(raw.right, schema);
         let raw = if compares {
             RawBinaryExpr {
                 op: raw.op,
@@ -80,14 +81,14 @@ impl ExprPlanner for Typed {
             RawBinaryExpr { op: raw.op, left: left.combined_with(&right), right: right.combined_with(&left) }
         };
         let types = [left.data_type, right.data_type];
-        let (are_whole, are_numbers) =
-            (types.iter().all(DataType::is_integer), types.iter().all(DataType::is_numeric));
-        let as_type = |of: DataType| [&raw.left, &raw.right].map(|side| cast(side.clone(), of.clone()));
+        let are_integers = types.iter().all(DataType::is_integer);
+        let are_numbers = types.iter().all(DataType::is_numeric);
+        let as_type = |to: DataType| [&raw.left, &raw.right].map(|side| cast(side.clone(), to.clone()));
         let checked = |function: &ScalarUDF| function.call(as_type(DataType::Int64).into());
         Ok(PlannerResult::Planned(match raw.op {
-            Plus if are_whole => checked(&self.add),
-            Minus if are_whole => checked(&self.subtract),
-            Multiply if are_whole => checked(&self.multiply),
+            Plus if are_integers => checked(&self.add),
+            Minus if are_integers => checked(&self.subtract),
+            Multiply if are_integers => checked(&self.multiply),
             Divide if are_numbers => {
                 let [left, right] = as_type(DataType::Float64);
                 left / right
@@ -106,33 +107,35 @@ impl ExprPlanner for Typed {
 
     fn plan_scalar(&self, raw: RawScalarExpr, schema: &DFSchema) -> Result<PlannerResult<RawScalarExpr>> {
         let name = raw.func.name();
-        let (Some((first, rest)), true) = (
-            raw.args.split_first(),
-            REPLACED.contains(&name)
-                || ["character_length", "contains", "date_part", "to_timestamp"].contains(&name),
-        ) else {
+        let is_rewritten = REPLACED.contains(&name)
+            || ["character_length", "contains", "date_part", "to_timestamp"].contains(&name);
+        if !is_rewritten {
+            return Ok(PlannerResult::Original(raw));
+        }
+        let Some((first, rest)) = raw.args.split_first() else {
             return Ok(PlannerResult::Original(raw));
         };
-        let (of, value) = (first.get_type(schema)?, first.clone());
+        let data_type = first.get_type(schema)?;
+        let value = first.clone();
         let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);
-        Ok(PlannerResult::Planned(match (name, rest, &of) {
-            ("widened_if_whole", [], _) if of.is_integer() => cast(value, DataType::Decimal128(28, 0)),
+        Ok(PlannerResult::Planned(match (name, rest, &data_type) {
+            ("widened_if_whole", [], _) if data_type.is_integer() => cast(value, DataType::Decimal128(28, 0)),
             ("widened_if_whole", [], DataType::Boolean) => cast(value, DataType::Int64),
-            // The result of AT TIME ZONE is an instant. Its parts are those of the session's zone.
+            // `AT TIME ZONE` returns an instant, whose date parts must be taken in the session's time zone (UTC).
             ("in_utc", [], DataType::Timestamp(unit, Some(_))) => {
                 cast(value, DataType::Timestamp(*unit, Some("UTC".into())))
             }
-            // A double has no exact nanoseconds, so .123 would become .122999.
+            // A double lacks nanosecond precision, so .123 would become .122999.
             ("to_timestamp", [], DataType::Float64) => {
                 let microseconds = cast(value * lit(1e6), DataType::Int64);
                 raw.func.call(vec![cast(microseconds, DataType::Timestamp(TimeUnit::Microsecond, None))])
             }
             ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
             ("widened_if_whole" | "in_utc" | "double_if_decimal", [], _) => value,
-            ("date_part", [length], _) if matches!(length.get_type(schema)?, DataType::Duration(_)) => {
-                raw.func.call(vec![value, interval_key(length.clone(), &INTERVAL)])
+            ("date_part", [duration], _) if matches!(duration.get_type(schema)?, DataType::Duration(_)) => {
+                raw.func.call(vec![value, interval_key(duration.clone(), &INTERVAL)])
             }
-            ("epoch_ms", [], _) if of.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
+            ("epoch_ms", [], _) if data_type.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
             ("epoch_ms", [], _) => cast(cast(value, milliseconds), DataType::Int64),
             ("character_length", [], DataType::List(_)) => cast(array_length(value), DataType::Int64),
             ("contains", [item], DataType::List(_)) => array_has(value, item.clone()),
@@ -146,10 +149,15 @@ impl ExprPlanner for Typed {
         table: Option<&TableReference>,
         path: &[String],
     ) -> Result<PlannerResult<Vec<Expr>>> {
-        let (mut expr, mut field) = (Expr::Column(Column::from((table, field))), field);
+        let mut expr = Expr::Column(Column::from((table, field)));
+        let mut field = field;
         for name in path {
             let Ok(inner) = field_in(field.name(), field.data_type(), name) else {
-                let missing = NoField(field.clone(), name.clone(), Signature::nullary(Volatility::Immutable));
+                let missing = NoField {
+                    parent: field.clone(),
+                    name: name.clone(),
+                    signature: Signature::nullary(Volatility::Immutable),
+                };
                 return Ok(PlannerResult::Planned(ScalarUDF::new_from_impl(missing).call(Vec::new())));
             };
             field = inner;
@@ -164,63 +172,66 @@ impl ExprPlanner for Typed {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawFieldAccessExpr>> {
         if let GetFieldAccess::NamedStructField { name } = &raw.field_access
-            && let (Some(Some(name)), Ok(of @ DataType::Struct(_))) =
-                (name.try_as_str(), raw.expr.get_type(schema))
+            && let Some(Some(name)) = name.try_as_str()
+            && let Ok(data_type @ DataType::Struct(_)) = raw.expr.get_type(schema)
         {
-            let field = field_in("this struct", &of, name)?;
+            let field = field_in("this struct", &data_type, name)?;
             return Ok(PlannerResult::Planned(get_field(raw.expr, field.name().as_str())));
         }
         Ok(PlannerResult::Original(raw))
     }
 }
 
-/// Sums, and columns of integers beyond 64 bits, are decimals without a scale.
+/// Returns whether a type holds only integers. Sums, and integer columns wider than 64 bits, are decimals with scale 0.
 fn is_integral(data_type: &DataType) -> bool {
     data_type.is_integer() || matches!(data_type, DataType::Decimal128(_, 0))
 }
 
-/// Fails when it is asked for its type. `DataFusion` ignores an error in the planning of a path, and then reports its own.
+/// Stands in for a missing struct field, and reports the error during type inference. An error returned while planning
+/// the identifier would be replaced by `DataFusion`'s own.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct NoField(Field, String, Signature);
+struct NoField {
+    parent: Field,
+    name: String,
+    signature: Signature,
+}
 
 impl ScalarUDFImpl for NoField {
     fn name(&self) -> &str {
-        &self.1
+        &self.name
     }
 
     fn signature(&self) -> &Signature {
-        &self.2
+        &self.signature
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        field_in(self.0.name(), self.0.data_type(), &self.1).map(|field| field.data_type().clone())
+        let field = field_in(self.parent.name(), self.parent.data_type(), &self.name)?;
+        Ok(field.data_type().clone())
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        plan_err!("there is no field {}", self.1)
+        plan_err!("there is no field {}", self.name)
     }
 }
 
-/// Finds a field of a struct, whatever its case.
-fn field_in<'t>(owner: &str, of: &'t DataType, name: &str) -> Result<&'t Field> {
-    let fields = match of {
+/// Finds a struct field by name, ignoring case. `parent` names the struct in error messages.
+fn field_in<'t>(parent: &str, data_type: &'t DataType, name: &str) -> Result<&'t Field> {
+    let fields = match data_type {
         DataType::Struct(fields) => fields,
         DataType::List(_) => {
-            return Err(wrong(format!("{owner} is a list: write {owner}[1].{name}, or unnest it")));
+            return Err(wrong(format!("{parent} is a list: write {parent}[1].{name}, or unnest it")));
         }
         _ => {
             return Err(wrong(format!(
-                "{owner} is {}, and has no fields. For JSON in a text, write {owner}->>'{name}'",
-                sql_name(of)
+                "{parent} is {}, and has no fields. For JSON in a text, write {parent}->>'{name}'",
+                sql_name(data_type)
             )));
         }
     };
-    fields
-        .iter()
-        .find(|field| field.name().to_lowercase() == name.to_lowercase())
-        .map(AsRef::as_ref)
-        .ok_or_else(|| {
-            let fault = Fault::new(Cause::Query, format!("{owner} has no field {name}"));
-            unknown(fault, name, fields.iter().map(|field| field.name().as_str()))
-        })
+    if let Some(field) = fields.iter().find(|field| field.name().to_lowercase() == name.to_lowercase()) {
+        return Ok(field);
+    }
+    let error = Fault::new(Cause::Query, format!("{parent} has no field {name}"));
+    Err(unknown(error, name, fields.iter().map(|field| field.name().as_str())))
 }

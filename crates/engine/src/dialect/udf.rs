@@ -12,7 +12,8 @@ use datafusion::logical_expr::{
 
 type Kernel<const N: usize> = fn([&ArrayRef; N]) -> Result<ArrayRef>;
 
-/// `DataFusion` casts the arguments to `inputs`. All arrays that the kernel gets have the same length.
+/// Wraps an array kernel as a scalar function. `DataFusion` casts the arguments to `inputs`, and all arrays that the
+/// kernel gets have the same length.
 ///
 /// Functions with the same name and inputs are equal, so the planner recognises an expression that a query repeats.
 pub(super) fn from_kernel<const N: usize>(

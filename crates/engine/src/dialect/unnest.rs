@@ -1,6 +1,4 @@
-//! Joins a table to the items of its own lists, which `DataFusion` only does in a `SELECT`.
-
-use std::mem;
+//! Rewrites lateral joins with `unnest` in `FROM`. `DataFusion` can unnest a table's own columns only in a select list.
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
@@ -32,24 +30,31 @@ fn unnested(factor: &TableFactor) -> Option<(Expr, Option<TableAlias>)> {
 }
 
 /// Turns `FROM t, unnest(list) u(item)` into `FROM (SELECT *, unnest(list) AS item FROM t) t`.
-pub(super) fn join_lists(select: &mut Select, after: &mut impl VisitMut) -> Result<()> {
+pub(super) fn join_lists(select: &mut Select, order_by: &mut impl VisitMut) -> Result<()> {
     let mut lists = Vec::new();
     let mut is_first = true;
     select.from.retain_mut(|tables| {
-        let list =
-            unnested(&tables.relation).filter(|_| !mem::take(&mut is_first) && tables.joins.is_empty());
+        let is_lateral = !is_first && tables.joins.is_empty();
         is_first = false;
+        if is_lateral && let Some(list) = unnested(&tables.relation) {
+            lists.push(list);
+            return false;
+        }
         tables.joins.retain(|join| {
-            let list = unnested(&join.relation)
-                .filter(|_| join.join_operator == JoinOperator::CrossJoin(JoinConstraint::None));
-            list.map(|list| lists.push(list)).is_none()
+            if join.join_operator == JoinOperator::CrossJoin(JoinConstraint::None)
+                && let Some(list) = unnested(&join.relation)
+            {
+                lists.push(list);
+                return false;
+            }
+            true
         });
-        list.map(|list| lists.push(list)).is_none()
+        true
     });
     let mut columns = Vec::new();
     for (mut list, alias) in lists {
-        for column in &columns {
-            drop_table(&mut list, column);
+        for (table, item) in &columns {
+            drop_table(&mut list, table, item);
         }
         let table = alias.as_ref().map_or_else(|| Ident::new("unnest"), |alias| alias.name.clone());
         let item = alias
@@ -68,42 +73,47 @@ pub(super) fn join_lists(select: &mut Select, after: &mut impl VisitMut) -> Resu
         let has_list = |factor: &&mut TableFactor| {
             name_of(factor).is_some_and(|name| text.starts_with(&format!("{}.", name.value.to_lowercase())))
         };
-        let owner = factors.swap_remove(factors.iter().position(has_list).unwrap_or(0));
-        *owner = with_items(owner, &list, &item)?;
+        let source = factors.swap_remove(factors.iter().position(has_list).unwrap_or(0));
+        *source = with_items(source, &list, &item)?;
         columns.push((table, item));
     }
-    for column in &columns {
-        drop_table(select, column);
-        drop_table(after, column);
+    for (table, item) in &columns {
+        drop_table(select, table, item);
+        drop_table(order_by, table, item);
     }
     Ok(())
 }
 
-fn with_items(owner: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFactor> {
-    let unknown = || wrong("this unnest cannot be joined: write it in the SELECT of a subquery");
+fn with_items(source: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFactor> {
+    let unsupported = || wrong("this unnest cannot be joined: write it in the SELECT of a subquery");
     let Statement::Query(mut subquery) = parse(&format!("SELECT *, unnest({list}) AS {item} FROM t"))? else {
-        return Err(unknown());
+        return Err(unsupported());
     };
-    let SetExpr::Select(inner) = &mut *subquery.body else { return Err(unknown()) };
-    inner.from.iter_mut().for_each(|tables| tables.relation = owner.clone());
+    let SetExpr::Select(inner) = &mut *subquery.body else { return Err(unsupported()) };
+    for tables in &mut inner.from {
+        tables.relation = source.clone();
+    }
     Ok(TableFactor::Derived {
         lateral: false,
         subquery,
-        alias: name_of(owner).cloned().map(alias_of),
+        alias: name_of(source).cloned().map(alias_of),
         sample: None,
     })
 }
 
-/// Turns `u.item.qty` into `item.qty`, because the table `u` is gone.
-fn drop_table(within: &mut impl VisitMut, (table, item): &(Ident, Ident)) {
-    replace(within, |expr, _| {
+/// Turns `u.item.qty` into `item.qty`, because the rewritten query no longer has the table alias `u`.
+fn drop_table(node: &mut impl VisitMut, table: &Ident, item: &Ident) {
+    replace(node, |expr, _| {
         let Expr::CompoundIdentifier(path) = expr else { return None };
         let [first, second, rest @ ..] = &path[..] else { return None };
         let is_item = is_same(first, table)
             && (is_same(second, item) || (is_same(table, item) && second.value == "unnest"));
-        let path = || [std::slice::from_ref(item), rest].concat();
-        is_item.then(|| {
-            if rest.is_empty() { Expr::Identifier(item.clone()) } else { Expr::CompoundIdentifier(path()) }
-        })
+        if !is_item {
+            None
+        } else if rest.is_empty() {
+            Some(Expr::Identifier(item.clone()))
+        } else {
+            Some(Expr::CompoundIdentifier([std::slice::from_ref(item), rest].concat()))
+        }
     });
 }

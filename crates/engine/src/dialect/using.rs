@@ -1,7 +1,7 @@
 //! Turns `JOIN … USING` into `JOIN … ON`.
 //!
-//! The key of such a join is one column. `DataFusion` takes it from either table, also from one that an outer join has filled
-//! with nulls.
+//! A `USING` key is a single output column. `DataFusion` would take its value from either table, even from the side
+//! that an outer join has padded with NULLs.
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
@@ -16,9 +16,9 @@ use crate::fault::wrong;
 
 struct Key {
     name: Ident,
-    /// The tables that have it. A star shows it among the columns of the first.
+    /// The tables that have this column. `*` lists the key among the columns of the first table.
     tables: Vec<Ident>,
-    /// The SQL for its value.
+    /// The SQL expression for the key's value.
     value: String,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn spell_out(select: &mut Select, order: &mut Option<OrderBy>, names:
     let is_alias = |expr: &Expr, items: &[SelectItem]| {
         items.iter().any(|item| matches!((item, expr), (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) if is_same(alias, name)))
     };
-    replace(order, |expr, _| value_of(expr).filter(|_| !is_alias(expr, &select.projection)));
+    replace(order, |expr, _| if is_alias(expr, &select.projection) { None } else { value_of(expr) });
     replace(select, |expr, _| value_of(expr));
     for item in std::mem::take(&mut select.projection) {
         match item {
@@ -66,7 +66,8 @@ pub(super) fn spell_out(select: &mut Select, order: &mut Option<OrderBy>, names:
 
 fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Names) -> Result<Vec<Key>> {
     use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-    let (mut keys, mut earlier) = (Vec::<Key>::new(), vec![&*relation]);
+    let mut keys = Vec::<Key>::new();
+    let mut earlier = vec![&*relation];
     for join in joins {
         let (keeps_left, keeps_right, constraint) = match &mut join.join_operator {
             Join(on) | Inner(on) => (false, false, Some(on)),
@@ -80,12 +81,14 @@ fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Name
                 return Err(wrong("an outer join needs USING or ON, and cannot be NATURAL"));
             }
             Some(constraint @ JoinConstraint::Using(_)) => {
-                let (right, mut equalities) = (named(&join.relation)?, Vec::new());
+                let right = named(&join.relation)?;
+                let mut equalities = Vec::new();
                 let JoinConstraint::Using(columns) = &*constraint else { continue };
                 for name in columns.iter().filter_map(|column| column.0.last()?.as_ident()) {
-                    let known =
-                        keys.iter().position(|key| is_same(&key.name, name)).map(|place| keys.remove(place));
-                    let mut key = known.map_or_else(|| key_in(&earlier, name, names), Ok)?;
+                    let mut key = match keys.iter().position(|key| is_same(&key.name, name)) {
+                        Some(index) => keys.remove(index),
+                        None => key_in(&earlier, name, names)?,
+                    };
                     let other = format!("{right}.{}", names.spelling_in(&join.relation, name));
                     equalities.push(format!("{} = {other}", key.value));
                     if keeps_right {
@@ -108,40 +111,41 @@ fn named(factor: &TableFactor) -> Result<&Ident> {
     name_of(factor).ok_or_else(|| wrong("each table of a join with USING needs a name"))
 }
 
-/// Finds the one table with a column. The columns of a subquery are not known yet.
+/// Creates a join key from the only table that has the column. If no table is known to have it, uses the only one whose
+/// columns are still unknown, such as a subquery.
 fn key_in(tables: &[&TableFactor], name: &Ident, names: &Names) -> Result<Key> {
-    let those =
+    let tables_where =
         |has| tables.iter().filter(move |table| names.has_column(table, name) == has).collect::<Vec<_>>();
-    let (([table], _) | ([], [table])) = (&those(Some(true))[..], &those(None)[..]) else {
+    let (([table], _) | ([], [table])) = (&tables_where(Some(true))[..], &tables_where(None)[..]) else {
         return Err(wrong(format!(
             "USING ({name}) needs exactly one table with that column before it: write the join with ON"
         )));
     };
-    let owner = named(table)?;
+    let table_name = named(table)?;
     Ok(Key {
         name: name.clone(),
-        tables: vec![owner.clone()],
-        value: format!("{owner}.{}", names.spelling_in(table, name)),
+        tables: vec![table_name.clone()],
+        value: format!("{table_name}.{}", names.spelling_in(table, name)),
     })
 }
 
-/// Returns the SQL for all columns, with each key once.
+/// Returns the select list that `*` expands to, with each join key listed once.
 fn star(from: &[TableWithJoins], keys: &[Key]) -> Result<String> {
     let clause = |word: &str, parts: Vec<String>| {
         if parts.is_empty() { String::new() } else { format!(" {word} ({})", parts.join(", ")) }
     };
-    let of_table = |factor| {
+    let table_wildcard = |factor| {
         let table = named(factor)?;
-        let place = |key: &Key| key.tables.iter().position(|own| is_same(own, table));
+        let position = |key: &Key| key.tables.iter().position(|other| is_same(other, table));
         let shown = keys
             .iter()
-            .filter(|key| place(key) == Some(0))
+            .filter(|key| position(key) == Some(0))
             .map(|key| format!("{} AS {}", key.value, key.name));
-        let hidden = keys.iter().filter(|key| place(key) > Some(0)).map(|key| key.name.to_string());
+        let hidden = keys.iter().filter(|key| position(key) > Some(0)).map(|key| key.name.to_string());
         Ok(format!("{table}.*{}{}", clause("EXCLUDE", hidden.collect()), clause("REPLACE", shown.collect())))
     };
     let factors = from.iter().flat_map(|tables| {
         [&tables.relation].into_iter().chain(tables.joins.iter().map(|join| &join.relation))
     });
-    Ok(factors.map(of_table).collect::<Result<Vec<_>>>()?.join(", "))
+    Ok(factors.map(table_wildcard).collect::<Result<Vec<_>>>()?.join(", "))
 }

@@ -1,4 +1,4 @@
-//! Turns an error into a sentence, with its place in the query and the nearest name.
+//! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
 
 mod syntax;
 
@@ -8,73 +8,82 @@ use query_wire::{Cause, Fault};
 
 use crate::fault::syntax::{of_count, of_interval, of_syntax, place_of};
 
-/// A message may quote a whole query, or a whole value.
+/// Messages are truncated to this length, because they may quote a whole query or value.
 const LETTERS_MAX: usize = 600;
 const NAMES_MAX: usize = 20;
 
-/// A name that is not there. Its place is found when the error is reported.
+/// An error about an unknown name. The name's position in the query is looked up when the error is reported.
 #[derive(Debug)]
-struct Unknown(Fault, String);
+struct Unknown {
+    error: Fault,
+    name: String,
+}
 
 impl std::fmt::Display for Unknown {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(f)
+        self.error.fmt(f)
     }
 }
 
 impl std::error::Error for Unknown {}
 
-pub(crate) fn failed(fault: Fault) -> DataFusionError {
-    DataFusionError::External(Box::new(fault))
+pub(crate) fn failed(error: Fault) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
 }
 
-pub(crate) fn wrong(what: impl Into<String>) -> DataFusionError {
-    failed(Fault::new(Cause::Query, what))
+pub(crate) fn wrong(message: impl Into<String>) -> DataFusionError {
+    failed(Fault::new(Cause::Query, message))
 }
 
-/// Returns the error for a name that is none of the known ones.
-pub(crate) fn unknown<'k>(fault: Fault, name: &str, known: impl Iterator<Item = &'k str>) -> DataFusionError {
-    DataFusionError::External(Box::new(Unknown(
-        Fault { hint: suggestion(name, known), ..fault },
-        name.to_owned(),
-    )))
+/// Returns the error for an unknown name, with a hint that suggests the closest of `candidates`.
+pub(crate) fn unknown<'k>(
+    error: Fault,
+    name: &str,
+    candidates: impl Iterator<Item = &'k str>,
+) -> DataFusionError {
+    let error = Fault { hint: suggestion(name, candidates), ..error };
+    DataFusionError::External(Box::new(Unknown { error, name: name.to_owned() }))
 }
 
-fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<String> {
-    let (name, known): (_, Vec<&str>) = (name.to_lowercase(), known.collect());
-    let likeness = |other: &&str| strsim::jaro_winkler(&name, &other.to_lowercase());
-    let nearest = known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other)))?;
-    Some(if likeness(&nearest) >= 0.75 {
+fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
+    let name = name.to_lowercase();
+    let candidates: Vec<&str> = candidates.collect();
+    let similarity = |other: &&str| strsim::jaro_winkler(&name, &other.to_lowercase());
+    let nearest =
+        candidates.iter().copied().max_by(|left, right| similarity(left).total_cmp(&similarity(right)))?;
+    Some(if similarity(&nearest) >= 0.75 {
         format!("did you mean {nearest}?")
     } else {
-        let more = if known.len() > NAMES_MAX { " and more" } else { "" };
-        format!("there are {}{more}", known.into_iter().take(NAMES_MAX).collect::<Vec<_>>().join(", "))
+        let more = if candidates.len() > NAMES_MAX { " and more" } else { "" };
+        format!("there are {}{more}", candidates.into_iter().take(NAMES_MAX).collect::<Vec<_>>().join(", "))
     })
 }
 
 pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Fault {
     let error = error.iter().next().unwrap_or(error);
     let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
-    let spanned = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
-    let mut fault = match error.find_root() {
-        DataFusionError::External(own) if let Some(Unknown(fault, name)) = own.downcast_ref() => {
-            Fault { place: place_of(name, sql), ..fault.clone() }
+    let position = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
+    let mut converted = match error.find_root() {
+        DataFusionError::External(inner) if let Some(Unknown { error, name }) = inner.downcast_ref() => {
+            Fault { place: place_of(name, sql), ..error.clone() }
         }
-        DataFusionError::External(own) if let Some(fault) = own.downcast_ref::<Fault>() => fault.clone(),
+        DataFusionError::External(inner) if let Some(converted) = inner.downcast_ref::<Fault>() => {
+            converted.clone()
+        }
         DataFusionError::SQL(error, _) => of_syntax(error, sql),
         DataFusionError::SchemaError(error, _)
             if let SchemaError::FieldNotFound { field, valid_fields } = &**error =>
         {
-            of_column(field, valid_fields, spanned, sql)
+            of_column(field, valid_fields, position, sql)
         }
         DataFusionError::ResourcesExhausted(_) => Fault::new(Cause::Memory, ""),
         DataFusionError::ParquetError(error) => {
             Fault::new(Cause::Table, format!("a file of the table cannot be read: {error}"))
         }
         DataFusionError::ExecutionJoin(error) => of_panic(&error.to_string()),
-        DataFusionError::Plan(what)
+        DataFusionError::Plan(message)
             if let Some((name, _)) =
-                what.strip_prefix("Invalid function '").and_then(|rest| rest.split_once('\'')) =>
+                message.strip_prefix("Invalid function '").and_then(|rest| rest.split_once('\'')) =>
         {
             if functions.contains(&name) {
                 return Fault {
@@ -89,55 +98,60 @@ pub(crate) fn of(error: &DataFusionError, sql: &str, functions: &[&str]) -> Faul
                 ..Fault::new(Cause::Query, format!("there is no function {name}"))
             }
         }
-        other if let Some(fault) = of_ungrouped(&other.message(), sql) => fault,
-        other if let Some(fault) = of_misfit(&other.message(), sql) => fault,
-        other if let Some(fault) = of_interval(&other.message(), sql) => fault,
-        other if let Some(fault) = of_count(&other.message(), sql) => fault,
-        DataFusionError::NotImplemented(what) if what.contains("ubquery") || what.contains("Exists") => {
+        other if let Some(converted) = of_ungrouped(&other.message(), sql) => converted,
+        other if let Some(converted) = of_misfit(&other.message(), sql) => converted,
+        other if let Some(converted) = of_interval(&other.message(), sql) => converted,
+        other if let Some(converted) = of_count(&other.message(), sql) => converted,
+        DataFusionError::NotImplemented(message)
+            if message.contains("ubquery") || message.contains("Exists") =>
+        {
             Fault::new(Cause::Query, "the engine cannot answer a subquery of this form")
                 .hint("write it as a join")
         }
-        DataFusionError::NotImplemented(what) => {
-            // The rest prints the syntax tree.
-            let what = what.split(['{', '(']).next().unwrap_or_default().trim();
+        DataFusionError::NotImplemented(message) => {
+            // The rest of the message is a debug dump of the syntax tree.
+            let message = message.split(['{', '(']).next().unwrap_or_default().trim();
             Fault {
-                place: spanned,
+                place: position,
                 ..Fault::new(
                     Cause::Query,
-                    format!("the engine lacks something that this query needs: {what}"),
+                    format!("the engine lacks something that this query needs: {message}"),
                 )
             }
         }
         other => {
-            // The lines after the first list signatures, or ask for a report to the engine's authors.
-            let what = other.message();
+            // The lines after the first list function signatures, or ask for a bug report to `DataFusion`.
+            let message = other.message();
             Fault {
-                place: spanned,
-                ..Fault::new(Cause::Query, what.lines().next().unwrap_or_default().trim_end_matches('.'))
+                place: position,
+                ..Fault::new(Cause::Query, message.lines().next().unwrap_or_default().trim_end_matches('.'))
             }
         }
     };
-    fault.what = fault.what.replace("Utf8View", "VARCHAR").chars().take(LETTERS_MAX).collect();
-    fault
+    converted.what = converted.what.replace("Utf8View", "VARCHAR").chars().take(LETTERS_MAX).collect();
+    converted
 }
 
-fn of_column(field: &Column, valid_fields: &[Column], spanned: Option<(u64, u64)>, sql: &str) -> Fault {
-    // In `custmer.city`, the first name is the wrong one unless it is a table's.
-    let is_table = valid_fields.iter().any(|known| known.relation == field.relation);
-    let name = field.relation.as_ref().filter(|_| !is_table).map_or(&*field.name, |first| first.table());
-    let hint = suggestion(name, valid_fields.iter().map(|known| known.name.as_str()));
-    let names_path = name.split_once('.').is_some_and(|(first, _)| {
-        valid_fields.iter().any(|known| {
-            let table = known.relation.as_ref().map_or("", |table| table.table());
-            [&*known.name, table].iter().any(|known| known.eq_ignore_ascii_case(first))
+fn of_column(field: &Column, valid_fields: &[Column], position: Option<(u64, u64)>, sql: &str) -> Fault {
+    // In `custmer.city`, the qualifier is the misspelled name, unless it is a known table.
+    let is_table = valid_fields.iter().any(|column| column.relation == field.relation);
+    let name = match &field.relation {
+        Some(qualifier) if !is_table => qualifier.table(),
+        _ => &field.name,
+    };
+    let hint = suggestion(name, valid_fields.iter().map(|column| column.name.as_str()));
+    let is_quoted_path = name.split_once('.').is_some_and(|(first, _)| {
+        valid_fields.iter().any(|column| {
+            let table = column.relation.as_ref().map_or("", |table| table.table());
+            column.name.eq_ignore_ascii_case(first) || table.eq_ignore_ascii_case(first)
         })
     });
-    let hint = if names_path { Some(quoted_apart(name)) } else { with_quotes(hint, name, sql) };
-    let place = spanned.or_else(|| place_of(name, sql));
-    Fault { hint, place, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
+    let hint = if is_quoted_path { Some(quoted_apart(name)) } else { with_quotes(hint, name, sql) };
+    let position = position.or_else(|| place_of(name, sql));
+    Fault { hint, place: position, ..Fault::new(Cause::Query, format!("there is no column {name}")) }
 }
 
-/// Adds to the hint for an unknown column that it may be a text in the wrong quotes.
+/// Extends the hint for an unknown column in double quotes: the user may have meant a string literal.
 fn with_quotes(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
     let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
     let quotes = format!("a text has single quotes: '{}'", name.replace('\'', "''"));
@@ -152,19 +166,21 @@ fn quoted_apart(path: &str) -> String {
     format!("each name has its own quotes: \"{}\"", path.replace('.', "\".\""))
 }
 
-/// Shortens an error that lists every type which a function takes.
+/// Shortens the error for an argument of the wrong type, which lists every signature of the function.
 fn of_misfit(message: &str, sql: &str) -> Option<Fault> {
     let (name, rest) = message.strip_prefix("Function '")?.split_once("' failed to match any signature")?;
-    let kind = rest.split_once("but received ")?.1.split(|letter: char| !letter.is_alphanumeric()).next()?;
-    let value = if kind == "String" { "a text".to_owned() } else { format!("a value of the type {kind}") };
-    let fault = Fault::new(Cause::Query, format!("{name} does not take {value}"));
+    let type_name = rest.split_once("but received ")?.1.split(|ch: char| !ch.is_alphanumeric()).next()?;
+    let value =
+        if type_name == "String" { "a text".to_owned() } else { format!("a value of the type {type_name}") };
+    let error = Fault::new(Cause::Query, format!("{name} does not take {value}"));
     Some(Fault {
         place: place_of(name, sql),
-        ..fault.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
+        ..error.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
     })
 }
 
-/// Shortens the error for a column beside an aggregate, which speaks of wildcards where there are none.
+/// Shortens the error for a column that is neither grouped nor aggregated. The original mentions wildcards even if the
+/// query has none.
 fn of_ungrouped(message: &str, sql: &str) -> Option<Fault> {
     let column = message.split_once("must appear in the GROUP BY clause")?.0.rsplit('"').nth(1)?;
     let name = column.rsplit('.').next()?;
@@ -172,7 +188,8 @@ fn of_ungrouped(message: &str, sql: &str) -> Option<Fault> {
     Some(Fault { place: place_of(name, sql), ..fault.hint("add GROUP BY ALL") })
 }
 
-/// Arrow panics when it gets no memory.
+/// Converts a panic message into a query error. Arrow panics when an allocation fails, so such a panic counts as out of
+/// memory.
 pub(crate) fn of_panic(message: &str) -> Fault {
     let cause = if message.to_lowercase().contains("alloc") { Cause::Memory } else { Cause::Engine };
     Fault::new(

@@ -1,4 +1,4 @@
-//! What is known about files before they are opened, and which of them a condition rules out.
+//! File-level column statistics, and file pruning based on them.
 
 use std::sync::Arc;
 
@@ -18,10 +18,11 @@ pub(super) fn statistics(rows: u64, schema: &Schema) -> Statistics {
         .with_num_rows(usize::try_from(rows).map_or(Precision::Absent, Precision::Exact))
 }
 
-/// `DataFusion` skips files only by bounds that are called exact. It takes no result from those of a single file.
-pub(super) fn with_bounds(file: File, schema: &Schema, ids: &[u32]) -> PartitionedFile {
-    let mut known = statistics(file.rows, schema);
-    for ((column, field), id) in known.column_statistics.iter_mut().zip(schema.fields()).zip(ids) {
+/// Describes a file with its min/max statistics. They are marked exact, because `DataFusion` prunes only by exact
+/// bounds. That is safe, because it never computes a result from per-file statistics.
+pub(super) fn with_bounds(file: File, schema: &Schema, field_ids: &[u32]) -> PartitionedFile {
+    let mut stats = statistics(file.rows, schema);
+    for ((column, field), id) in stats.column_statistics.iter_mut().zip(schema.fields()).zip(field_ids) {
         let Some(bounds) = file.bounds.iter().find(|bounds| bounds.column == *id) else { continue };
         let value = |number| match field.data_type() {
             DataType::Timestamp(_, zone) => ScalarValue::TimestampMicrosecond(Some(number), zone.clone()),
@@ -31,28 +32,31 @@ pub(super) fn with_bounds(file: File, schema: &Schema, ids: &[u32]) -> Partition
             .with_min_value(Precision::Exact(value(bounds.least)))
             .with_max_value(Precision::Exact(value(bounds.greatest)));
     }
-    PartitionedFile::new(file.name, file.bytes).with_statistics(Arc::new(known))
+    PartitionedFile::new(file.name, file.bytes).with_statistics(Arc::new(stats))
 }
 
-/// Returns the files that may have rows for these conditions. A scan would test each file by itself, which takes far longer.
+/// Returns the files that may have rows matching `filters`. Prunes all files in one pass, which is far faster than the
+/// scan's own check of each file.
 pub(super) fn possible(
     mut files: Vec<PartitionedFile>,
-    conditions: &[Expr],
+    filters: &[Expr],
     schema: &SchemaRef,
     state: &dyn Session,
 ) -> Vec<PartitionedFile> {
-    let verdicts = || {
+    let evaluate = || {
         let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
-        let known =
-            conditions.iter().filter_map(|one| state.create_physical_expr(one.clone(), &columns).ok());
-        let test = PruningPredicateBuilder::new()
+        let conjuncts =
+            filters.iter().filter_map(|filter| state.create_physical_expr(filter.clone(), &columns).ok());
+        let predicate = PruningPredicateBuilder::new()
             .with_file_schema(Arc::clone(schema))
-            .try_build(conjunction_opt(known)?)
+            .try_build(conjunction_opt(conjuncts)?)
             .ok()?;
         let bounds = files.iter().map(|file| file.statistics.clone()).collect::<Option<_>>()?;
-        test.prune(&PrunableStatistics::new(bounds, Arc::clone(schema))).ok()
+        predicate.prune(&PrunableStatistics::new(bounds, Arc::clone(schema))).ok()
     };
-    let mut verdicts = verdicts().into_iter().flatten();
-    files.retain(|_| verdicts.next().unwrap_or(true));
+    if let Some(may_match) = evaluate() {
+        let mut may_match = may_match.into_iter();
+        files.retain(|_| may_match.next().unwrap_or(true));
+    }
     files
 }

@@ -1,5 +1,5 @@
-//! The newest or the oldest rows of a table. Its files and their rows are in the order of `_record`, so a query for them reads
-//! only the pages at one end, however large the table is.
+//! Limit pushdown for `ORDER BY _record LIMIT n`. Files and their rows are sorted by `_record`, so a query for the
+//! newest or oldest rows reads only the pages at one end of the table, however large the table is.
 
 use std::sync::Arc;
 
@@ -13,10 +13,11 @@ use query_wire::File;
 
 use crate::table::DaemonTable;
 
-/// The name and the field id of the column that numbers the rows of a stream. No two rows have one number.
-pub(super) const RECORD: (&str, u32) = ("_record", 1);
+/// The column with the record id, which is unique within a stream.
+pub(super) const RECORD_COLUMN: &str = "_record";
+const RECORD_FIELD_ID: u32 = 1;
 
-/// So many rows at one end of a table.
+/// A limit that selects the newest or the oldest `rows` rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     rows: u64,
@@ -24,35 +25,39 @@ pub(super) struct End {
 }
 
 impl End {
-    /// Keeps the files with these rows. Returns a condition that they fulfil, and few others in these files.
+    /// Drops the files that contain none of the selected rows. Returns a predicate on `_record` that matches all
+    /// selected rows, and few others.
     pub(super) fn narrow(self, files: &mut Vec<File>) -> Option<Expr> {
         if self.is_newest {
             files.reverse();
         }
+        let predicate = self.truncate(files);
+        if self.is_newest {
+            files.reverse();
+        }
+        predicate
+    }
+
+    /// Like `prune`, but `files` must be ordered starting from the selected end of the table.
+    fn truncate(self, files: &mut Vec<File>) -> Option<Expr> {
         let mut rows = 0;
         let last = files.iter().position(|file| {
             rows += file.rows;
             rows >= self.rows
-        });
-        let condition = last.and_then(|last| {
-            files.truncate(last + 1);
-            let bounds = files.last()?.bounds.iter().find(|bounds| bounds.column == RECORD.1)?;
-            // So many numbers hold no more than so many rows, also if an erasure has left holes.
-            let spare = i64::try_from(rows - self.rows).ok()?;
-            Some(if self.is_newest {
-                col(RECORD.0).gt_eq(lit(bounds.least.checked_add(spare)?))
-            } else {
-                col(RECORD.0).lt_eq(lit(bounds.greatest.checked_sub(spare)?))
-            })
-        });
-        if self.is_newest {
-            files.reverse();
-        }
-        condition
+        })?;
+        files.truncate(last + 1);
+        let bounds = files.last()?.bounds.iter().find(|bounds| bounds.column == RECORD_FIELD_ID)?;
+        // Skipping `surplus` record ids skips at most that many rows, even if an erasure has left gaps.
+        let surplus = i64::try_from(rows - self.rows).ok()?;
+        Some(if self.is_newest {
+            col(RECORD_COLUMN).gt_eq(lit(bounds.least.checked_add(surplus)?))
+        } else {
+            col(RECORD_COLUMN).lt_eq(lit(bounds.greatest.checked_sub(surplus)?))
+        })
     }
 }
 
-/// Finds `ORDER BY _record LIMIT n` over all rows of a table, and tells the table.
+/// The optimizer rule that pushes `ORDER BY _record LIMIT n` down into an unfiltered table scan.
 #[derive(Debug)]
 pub(crate) struct EndsOnly;
 
@@ -68,7 +73,7 @@ impl OptimizerRule for EndsOnly {
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let Some(table) = narrowed_table(&plan) else { return Ok(Transformed::no(plan)) };
         let source = provider_as_source(Arc::new(table));
-        plan.transform_down(|step| match step {
+        plan.transform_down(|node| match node {
             LogicalPlan::TableScan(mut scan) => {
                 scan.source = Arc::clone(&source);
                 Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
@@ -85,22 +90,22 @@ fn narrowed_table(plan: &LogicalPlan) -> Option<DaemonTable> {
     table.end.is_none().then(|| DaemonTable { end: Some(end), ..table })
 }
 
-/// Returns the table of a plan that has each of its rows once, if the column is its `_record`.
+/// Returns the scanned table, if the plan outputs each of its rows exactly once and `column` is its `_record`.
 fn numbered_by(column: &Column, plan: &LogicalPlan) -> Option<DaemonTable> {
-    let place = plan.schema().maybe_index_of_column(column)?;
+    let index = plan.schema().maybe_index_of_column(column)?;
     match plan {
-        LogicalPlan::Projection(step) => {
-            numbered_by(step.expr.get(place)?.clone().unalias().try_as_col()?, &step.input)
+        LogicalPlan::Projection(node) => {
+            numbered_by(node.expr.get(index)?.clone().unalias().try_as_col()?, &node.input)
         }
-        LogicalPlan::SubqueryAlias(step) => {
-            numbered_by(step.input.schema().columns().get(place)?, &step.input)
+        LogicalPlan::SubqueryAlias(node) => {
+            numbered_by(node.input.schema().columns().get(index)?, &node.input)
         }
         LogicalPlan::TableScan(scan)
             if scan.filters.is_empty() && scan.fetch.is_none() && scan.skip.is_none() =>
         {
             let table = source_as_provider(&scan.source).ok()?.downcast_ref::<DaemonTable>()?.clone();
             let id = *table.ids.get(table.schema.index_of(&column.name).ok()?)?;
-            ((column.name.as_str(), id) == RECORD).then_some(table)
+            (column.name == RECORD_COLUMN && id == RECORD_FIELD_ID).then_some(table)
         }
         _ => None,
     }

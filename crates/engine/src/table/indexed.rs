@@ -1,5 +1,5 @@
-//! `Indexed`: reads the page indexes of a file with its footer, so that they are kept with it. `DataFusion` would decode them
-//! again for each query with a condition, which is half of a search for an id.
+//! Loads a Parquet file's page indexes together with its footer, so that the metadata cache keeps both. Otherwise
+//! `DataFusion` would decode the indexes again for each filtered query, which is half the cost of a point lookup.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! `DaemonTable`: a table of the daemon, as `DataFusion` scans it.
+//! The `TableProvider` for the server's tables.
 //!
-//! Files are matched with the table by the names of columns, at every depth. That is right because a column never changes
-//! its name: an older file only lacks some, or has a long where the table has a double now.
+//! Columns of files are matched with the table's schema by name, at every depth. That is correct because columns are
+//! never renamed: an older file can only lack columns, or have a long where the table now has a double.
 
 mod bounds;
 mod ends;
@@ -31,16 +31,17 @@ use crate::fault::failed;
 use crate::link::Link;
 use crate::table::bounds::{possible, statistics, with_bounds};
 pub(crate) use crate::table::ends::EndsOnly;
-use crate::table::ends::{End, RECORD};
+use crate::table::ends::{End, RECORD_COLUMN};
 use crate::table::indexed::Indexed;
 pub(crate) use crate::table::pieces::Pieces;
 pub(crate) use crate::table::store::{STORE, Store};
 pub(crate) use crate::table::views::with_views;
 
-/// A scan of more columns gets bounds only for those of its conditions, and for the two that rows are usually sorted by.
+/// A scan of up to this many columns requests min/max bounds for all of them. A wider scan requests them only for
+/// filtered columns and for the usual sort keys, `_record` and `_appended_at`.
 const FEW_COLUMNS: usize = 8;
 
-/// How much of a file is read first to find its footer.
+/// How many bytes are prefetched from the end of a Parquet file to get its footer.
 const END_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
@@ -48,9 +49,9 @@ pub(crate) struct DaemonTable {
     link: Link,
     number: usize,
     schema: SchemaRef,
-    /// The field id of each column.
+    /// The Iceberg field id of each column.
     ids: Vec<u32>,
-    /// The query needs no other rows than these.
+    /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
     end: Option<End>,
 }
 
@@ -90,27 +91,30 @@ impl TableProvider for DaemonTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        // Each file has statistics for each column of the scan, so the scan knows only the columns that it reads.
-        let places = projection.map_or_else(|| (0..self.ids.len()).collect(), <[usize]>::to_vec);
-        let schema = Arc::new(self.schema.project(&places)?);
-        let ids: Vec<u32> = places.iter().filter_map(|place| self.ids.get(*place).copied()).collect();
-        let is_wanted = |name: &str| {
-            places.len() <= FEW_COLUMNS
-                || [RECORD.0, "_appended_at"].contains(&name)
+        // Project the schema first, because every file carries statistics for every column of the scan's schema.
+        let indices = projection.map_or_else(|| (0..self.ids.len()).collect(), <[usize]>::to_vec);
+        let schema = Arc::new(self.schema.project(&indices)?);
+        let field_ids: Vec<u32> = indices.iter().filter_map(|index| self.ids.get(*index).copied()).collect();
+        let needs_bounds = |name: &str| {
+            indices.len() <= FEW_COLUMNS
+                || [RECORD_COLUMN, "_appended_at"].contains(&name)
                 || filters.iter().flat_map(Expr::column_refs).any(|column| column.name == name)
         };
-        let bounded = schema.fields().iter().zip(&ids).filter(|(field, _)| {
-            matches!(field.data_type(), DataType::Int64 | DataType::Timestamp(..)) && is_wanted(field.name())
+        let bounded = schema.fields().iter().zip(&field_ids).filter(|(field, _)| {
+            matches!(field.data_type(), DataType::Int64 | DataType::Timestamp(..))
+                && needs_bounds(field.name())
         });
-        let ask = Ask::Files(self.number, bounded.map(|(_, id)| *id).collect());
-        let mut files: Vec<File> = self.link.ask_for(ask).await.map_err(failed)?;
+        let request = Ask::Files(self.number, bounded.map(|(_, id)| *id).collect());
+        let mut files: Vec<File> = self.link.ask_for(request).await.map_err(failed)?;
         let mut source = source_of(&schema, state, !filters.is_empty() || self.end.is_some())?;
-        if let Some(condition) = self.end.and_then(|end| end.narrow(&mut files)) {
+        if let Some(end) = self.end
+            && let Some(predicate) = end.narrow(&mut files)
+        {
             source = source.with_predicate(
-                state.create_physical_expr(condition, &DFSchema::try_from(Arc::clone(&schema))?)?,
+                state.create_physical_expr(predicate, &DFSchema::try_from(Arc::clone(&schema))?)?,
             );
         }
-        let files = files.into_iter().map(|file| with_bounds(file, &schema, &ids));
+        let files = files.into_iter().map(|file| with_bounds(file, &schema, &field_ids));
         let mut files = possible(files.collect(), filters, &schema, state);
         if files.is_empty() {
             return Ok(Arc::new(EmptyExec::new(schema)));
@@ -118,14 +122,15 @@ impl TableProvider for DaemonTable {
         let rows =
             files.iter().filter_map(|file| file.statistics.as_ref()?.num_rows.get_value()).sum::<usize>()
                 as u64;
-        let threads = state.config().target_partitions().min(files.len());
-        if threads > 1 {
-            // The order is free then. A search for the newest rows can skip all files after the first ones.
+        let partitions = state.config().target_partitions().min(files.len());
+        if partitions > 1 {
+            // A parallel scan need not preserve order. Reading the newest files first lets a top-k query for recent
+            // rows skip the rest.
             files.reverse();
         }
-        let mut groups = vec![FileGroup::default(); threads];
-        for (file, place) in files.into_iter().zip((0..threads).cycle()) {
-            if let Some(group) = groups.get_mut(place) {
+        let mut groups = vec![FileGroup::default(); partitions];
+        for (file, index) in files.into_iter().zip((0..partitions).cycle()) {
+            if let Some(group) = groups.get_mut(index) {
                 group.push(file);
             }
         }
@@ -138,14 +143,15 @@ impl TableProvider for DaemonTable {
     }
 }
 
-fn source_of(schema: &SchemaRef, state: &dyn Session, has_condition: bool) -> Result<ParquetSource> {
-    let (runtime, options) = (state.runtime_env(), state.default_table_options().parquet);
+fn source_of(schema: &SchemaRef, state: &dyn Session, has_filter: bool) -> Result<ParquetSource> {
+    let runtime = state.runtime_env();
+    let options = state.default_table_options().parquet;
     let store = runtime.object_store(ObjectStoreUrl::parse(STORE)?)?;
     let readers = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
     let source = ParquetSource::new(Arc::clone(schema))
         .with_table_parquet_options(options)
         .with_metadata_size_hint(END_BYTES);
-    Ok(source.with_parquet_file_reader_factory(if has_condition {
+    Ok(source.with_parquet_file_reader_factory(if has_filter {
         Arc::new(Indexed(readers))
     } else {
         Arc::new(readers)

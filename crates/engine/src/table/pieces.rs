@@ -1,6 +1,7 @@
-//! `Pieces`: the parts of files that were read last, so that the next query need not get them through the pipe.
+//! An LRU cache of byte ranges of files, which saves later queries from fetching them through the pipe again.
 //!
-//! The name of a file never stands for other bytes, and a query learns only the names of the files that it may read.
+//! Entries never become stale, because files are immutable and their names are never reused. All clients can share the
+//! cache, because a query learns only the names of the files that it is authorized to read.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -10,35 +11,44 @@ use datafusion::execution::cache::lru_queue::LruQueue;
 
 use crate::link::locked;
 
-/// What an entry takes besides its bytes.
+/// The memory overhead of a cache entry, in addition to its data.
 const ENTRY_BYTES: usize = 400;
 
-/// The name of a file, and a range in it.
-pub(super) type Place = (String, Range<u64>);
+/// A byte range of a file.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct FileRange {
+    pub(super) file: String,
+    pub(super) range: Range<u64>,
+}
 
 pub(crate) struct Pieces {
     bytes_max: usize,
-    kept: Mutex<(LruQueue<Place, Bytes>, usize)>,
+    state: Mutex<CacheState>,
+}
+
+struct CacheState {
+    entries: LruQueue<FileRange, Bytes>,
+    bytes: usize,
 }
 
 impl Pieces {
     pub(crate) fn new(bytes_max: usize) -> Pieces {
-        Pieces { bytes_max, kept: Mutex::new((LruQueue::new(), 0)) }
+        Pieces { bytes_max, state: Mutex::new(CacheState { entries: LruQueue::new(), bytes: 0 }) }
     }
 
-    pub(super) fn get(&self, place: &Place) -> Option<Bytes> {
-        locked(&self.kept).0.get(place).cloned()
+    pub(super) fn get(&self, key: &FileRange) -> Option<Bytes> {
+        locked(&self.state).entries.get(key).cloned()
     }
 
-    pub(super) fn keep(&self, place: Place, piece: &Bytes) {
-        let (kept, bytes) = &mut *locked(&self.kept);
-        if kept.put(place, piece.clone()).is_none() {
-            *bytes += piece.len() + ENTRY_BYTES;
+    pub(super) fn keep(&self, key: FileRange, data: &Bytes) {
+        let mut state = locked(&self.state);
+        if state.entries.put(key, data.clone()).is_none() {
+            state.bytes += data.len() + ENTRY_BYTES;
         }
-        while *bytes > self.bytes_max
-            && let Some((_, oldest)) = kept.pop()
+        while state.bytes > self.bytes_max
+            && let Some((_, oldest)) = state.entries.pop()
         {
-            *bytes = bytes.saturating_sub(oldest.len() + ENTRY_BYTES);
+            state.bytes = state.bytes.saturating_sub(oldest.len() + ENTRY_BYTES);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `Store`: the files of tables, which the daemon reads for the engine. It can do nothing else.
+//! An `ObjectStore` that reads table files through the server. It supports only range reads.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{
     Attributes, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload,
@@ -17,14 +17,15 @@ use object_store::{
 use query_wire::{Ask, PIECE_BYTES_MAX};
 
 use crate::link::Link;
-use crate::table::pieces::Pieces;
+use crate::table::pieces::{FileRange, Pieces};
 
 pub(crate) const STORE: &str = "daemon://tables";
 
-/// How many pieces of one range are asked for at a time.
+/// How many read requests for one range may be in flight.
 const AHEAD: usize = 4;
 
-/// Two ranges are read as one if no more lies between them. A larger gap is other columns, which cost more than a request.
+/// Two ranges are coalesced if the gap between them is at most this size. A larger gap holds other columns, and reading
+/// those costs more than another request.
 const GAP_BYTES_MAX: u64 = 32 << 10;
 
 #[derive(Debug)]
@@ -38,30 +39,35 @@ fn refused<T>() -> Result<T> {
 }
 
 impl Store {
-    fn pieces(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
-        let (link, kept, name, end) =
-            (self.link.clone(), Arc::clone(&self.pieces), name.to_string(), range.end);
+    fn read_range(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
+        let link = self.link.clone();
+        let cache = Arc::clone(&self.pieces);
+        let name = name.to_string();
+        let end = range.end;
         let read = move |start: u64| {
-            let (link, kept) = (link.clone(), Arc::clone(&kept));
-            let place = (name.clone(), start..end.min(start + PIECE_BYTES_MAX as u64));
+            let link = link.clone();
+            let cache = Arc::clone(&cache);
+            let key = FileRange { file: name.clone(), range: start..end.min(start + PIECE_BYTES_MAX as u64) };
             async move {
-                if let Some(piece) = kept.get(&place) {
-                    return Ok(piece);
+                if let Some(data) = cache.get(&key) {
+                    return Ok(data);
                 }
-                link.ask(Ask::Read(place.0.clone(), place.1.clone()))
+                let data = link
+                    .ask(Ask::Read(key.file.clone(), key.range.clone()))
                     .await
-                    .inspect(|piece| kept.keep(place, piece))
+                    .map_err(|error| Error::Generic { store: "daemon", source: Box::new(error) })?;
+                cache.keep(key, &data);
+                Ok(data)
             }
         };
-        let pieces = stream::iter(range.step_by(PIECE_BYTES_MAX)).map(read).buffered(AHEAD);
-        pieces.map_err(|fault| Error::Generic { store: "daemon", source: Box::new(fault) }).boxed()
+        stream::iter(range.step_by(PIECE_BYTES_MAX)).map(read).buffered(AHEAD).boxed()
     }
 }
 
 #[async_trait]
 impl ObjectStore for Store {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        // The reader knows the size of each file, so it names both ends.
+        // The Parquet reader knows each file's size, so it only requests bounded ranges.
         let Some(GetRange::Bounded(range)) = options.range else { return refused() };
         let meta = ObjectMeta {
             location: location.clone(),
@@ -70,7 +76,7 @@ impl ObjectStore for Store {
             e_tag: None,
             version: None,
         };
-        let payload = GetResultPayload::Stream(self.pieces(location, range.clone()));
+        let payload = GetResultPayload::Stream(self.read_range(location, range.clone()));
         Ok(GetResult { payload, meta, range, attributes: Attributes::new(), extensions: Extensions::new() })
     }
 

@@ -1,23 +1,25 @@
-//! The types of columns: from Iceberg's to Arrow's.
+//! Converts Iceberg types to Arrow types.
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use serde_json::Value;
 
 /// Returns the fields of an Iceberg struct, each with its id.
-pub(super) fn fields(of: &Value) -> Option<Vec<(u32, Field)>> {
+pub(super) fn fields(iceberg_type: &Value) -> Option<Vec<(u32, Field)>> {
     let field = |field: &Value| {
         let id = u32::try_from(field.get("id")?.as_u64()?).ok()?;
         Some((id, Field::new(field.get("name")?.as_str()?, data_type(field.get("type")?)?, true)))
     };
-    of.get("fields")?.as_array()?.iter().map(field).collect()
+    iceberg_type.get("fields")?.as_array()?.iter().map(field).collect()
 }
 
-fn data_type(of: &Value) -> Option<DataType> {
-    if let Some(items) = of.get("element") {
+fn data_type(iceberg_type: &Value) -> Option<DataType> {
+    if let Some(items) = iceberg_type.get("element") {
         return Some(DataType::List(Field::new("element", data_type(items)?, true).into()));
     }
-    let Some(name) = of.as_str() else {
-        return Some(DataType::Struct(fields(of)?.into_iter().map(|(_, field)| field).collect::<Fields>()));
+    let Some(name) = iceberg_type.as_str() else {
+        return Some(DataType::Struct(
+            fields(iceberg_type)?.into_iter().map(|(_, field)| field).collect::<Fields>(),
+        ));
     };
     Some(match name {
         "boolean" => DataType::Boolean,
@@ -29,8 +31,8 @@ fn data_type(of: &Value) -> Option<DataType> {
         "timestamp" => DataType::Timestamp(TimeUnit::Microsecond, None),
         "timestamptz" => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         _ => {
-            let (digits, scale) = name.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
-            DataType::Decimal128(digits.trim().parse().ok()?, scale.trim().parse().ok()?)
+            let (precision, scale) = name.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
+            DataType::Decimal128(precision.trim().parse().ok()?, scale.trim().parse().ok()?)
         }
     })
 }

@@ -1,7 +1,8 @@
-//! Lets a table give its texts as views where they go straight into groups. A view points into its page or dictionary, so no
-//! text is copied.
+//! Scans strings as `Utf8View` where they feed directly into an aggregate. A view points into its Parquet page or
+//! dictionary, so no string is copied.
 //!
-//! No other step gets views. Sorts, joins and lists would keep the pages, and count them once for each batch.
+//! No other operator gets views. Sorts, joins and list aggregates would retain the pages, and count their memory once
+//! for each batch.
 
 use std::sync::Arc;
 
@@ -16,56 +17,68 @@ use datafusion::logical_expr::{
 
 use crate::table::DaemonTable;
 
-/// These keep none of their input, or a copy.
+/// The aggregate functions that retain no view of their input: they keep either nothing or a copy.
 const FUNCTIONS: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
-/// Returns a plan with the same columns and types. It must not have been optimised, because that fits values to the types.
+/// Rewrites eligible aggregates to scan string views. The output schema stays the same. The plan must not be optimised
+/// yet, because optimisation coerces literals to the column types.
 pub(crate) fn with_views(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_up(|step| {
-        let viewing = if let LogicalPlan::Aggregate(groups) = &step { grouped(groups) } else { None };
-        Ok(viewing.map_or(Transformed::no(step), Transformed::yes))
-    });
-    Ok(rewritten?.data)
+    let rewritten = plan.transform_up(|node| {
+        if let LogicalPlan::Aggregate(aggregate) = &node
+            && let Some(replacement) = grouped(aggregate)
+        {
+            return Ok(Transformed::yes(replacement));
+        }
+        Ok(Transformed::no(node))
+    })?;
+    Ok(rewritten.data)
 }
 
-fn grouped(plain: &Aggregate) -> Option<LogicalPlan> {
+fn grouped(original: &Aggregate) -> Option<LogicalPlan> {
     let is_simple = |call: &Expr| matches!(call.clone().unalias(), Expr::AggregateFunction(call) if FUNCTIONS.contains(&call.func.name()));
-    if !plain.aggr_expr.iter().all(is_simple)
-        || plain.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_)))
+    if !original.aggr_expr.iter().all(is_simple)
+        || original.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_)))
     {
         return None;
     }
-    let viewing =
-        Aggregate::try_new(Arc::new(rows(&plain.input)?), plain.group_expr.clone(), plain.aggr_expr.clone())
-            .ok()?;
-    let restored = plain.schema.iter().zip(viewing.schema.fields()).map(|((relation, field), own)| {
-        let column = Expr::Column(Column::from((relation, field)));
-        if own.data_type() == field.data_type() {
-            return column;
-        }
-        cast(column, field.data_type().clone()).alias_qualified(relation.cloned(), field.name())
-    });
-    Projection::try_new(restored.collect(), Arc::new(LogicalPlan::Aggregate(viewing)))
+    let rewritten = Aggregate::try_new(
+        Arc::new(rows(&original.input)?),
+        original.group_expr.clone(),
+        original.aggr_expr.clone(),
+    )
+    .ok()?;
+    let restored =
+        original.schema.iter().zip(rewritten.schema.fields()).map(|((relation, field), new_field)| {
+            let column = Expr::Column(Column::from((relation, field)));
+            if new_field.data_type() == field.data_type() {
+                return column;
+            }
+            cast(column, field.data_type().clone()).alias_qualified(relation.cloned(), field.name())
+        });
+    Projection::try_new(restored.collect(), Arc::new(LogicalPlan::Aggregate(rewritten)))
         .ok()
         .map(LogicalPlan::Projection)
 }
 
-/// Returns the same rows with views, if they are those of one table.
+/// Returns the plan with string views in its scan, if it only filters or aliases a single table.
 fn rows(plan: &LogicalPlan) -> Option<LogicalPlan> {
     match plan {
-        LogicalPlan::Filter(step) => {
-            // A subquery would become a join.
-            let has_subquery = step.predicate.exists(|part| {
+        LogicalPlan::Filter(node) => {
+            // The optimizer would turn a subquery into a join, which must not get views.
+            let has_subquery = node.predicate.exists(|expr| {
                 Ok(matches!(
-                    part,
+                    expr,
                     Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_) | Expr::SetComparison(_)
                 ))
             });
-            let input = rows(&step.input).filter(|_| matches!(has_subquery, Ok(false)))?;
-            Filter::try_new(step.predicate.clone(), Arc::new(input)).ok().map(LogicalPlan::Filter)
+            if !matches!(has_subquery, Ok(false)) {
+                return None;
+            }
+            let input = rows(&node.input)?;
+            Filter::try_new(node.predicate.clone(), Arc::new(input)).ok().map(LogicalPlan::Filter)
         }
-        LogicalPlan::SubqueryAlias(step) => {
-            SubqueryAlias::try_new(Arc::new(rows(&step.input)?), step.alias.clone())
+        LogicalPlan::SubqueryAlias(node) => {
+            SubqueryAlias::try_new(Arc::new(rows(&node.input)?), node.alias.clone())
                 .ok()
                 .map(LogicalPlan::SubqueryAlias)
         }
@@ -82,12 +95,12 @@ fn rows(plan: &LogicalPlan) -> Option<LogicalPlan> {
 }
 
 fn viewed(fields: &Fields) -> Fields {
-    let own = |field: &FieldRef| {
+    let convert = |field: &FieldRef| {
         Field::clone(field).with_data_type(match field.data_type() {
             DataType::Utf8 => DataType::Utf8View,
             DataType::Struct(inner) => DataType::Struct(viewed(inner)),
             other => other.clone(),
         })
     };
-    fields.iter().map(own).collect()
+    fields.iter().map(convert).collect()
 }

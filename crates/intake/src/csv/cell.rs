@@ -1,26 +1,26 @@
-//! `Cell`: what the text of a cell could mean, and the JSON of a cell that is a number.
+//! Classifies CSV cells for type inference, and converts numeric cells to JSON.
 
-/// How programs write that a value is missing, or could not be computed.
+/// Common spellings of a missing value or a spreadsheet error.
 const MISSING: [&str; 12] =
     ["NA", "N/A", "n/a", "#N/A", "NULL", "null", "NaN", "nan", "\\N", "#DIV/0!", "#VALUE!", "#REF!"];
 
-/// The marks between thousands that never mark decimals.
+/// Thousands separators that are never decimal separators.
 const SPACES: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cell {
     Missing,
     Boolean,
-    /// A whole number from 1900 to 2099, which may also name a column.
+    /// An integer from 1900 to 2099, which may also be a column name.
     Year,
     Whole,
     /// `19.99`, `1e3`, `1,234.50` or `(7.25)`.
     Point,
     /// `19,99` or `1.234,50`.
     Comma,
-    /// `1.234`, which is a whole number where a comma marks decimals.
+    /// `1.234`, which is an integer if the decimal separator is a comma.
     PointOrThousands,
-    /// `1,234`, which is a whole number where a point marks decimals.
+    /// `1,234`, which is an integer if the decimal separator is a point.
     CommaOrThousands,
     /// `1.234.567`, which could also be an address or a version.
     PointGroups,
@@ -28,18 +28,18 @@ pub(super) enum Cell {
     CommaGroups,
     /// `1 200`, `(5)` or `5-`, which could also be a telephone number or a footnote.
     Dressed,
-    /// Digits with other marks, such as `12 %` or `$5`.
+    /// Digits with other symbols, such as `12 %` or `$5`.
     Formatted,
-    /// Digits that are no JSON number, such as `007` or `+4930123`.
+    /// Digits that are not a valid JSON number, such as `007` or `+4930123`.
     Code,
     Text,
 }
 
 impl Cell {
-    /// `text` has no white space around it.
+    /// Classifies a cell. `text` must be trimmed.
     pub(super) fn of(text: &str) -> Cell {
         let (unsigned, _) = split_sign(text);
-        let is_mark = |letter: char| ".,-$€£%()".contains(letter) || SPACES.contains(&letter);
+        let is_symbol = |ch: char| ".,-$€£%()".contains(ch) || SPACES.contains(&ch);
         match of_number(unsigned) {
             Some(Cell::Whole) if text.len() == 4 && ("1900".."2100").contains(&text) => Cell::Year,
             Some(Cell::Whole) if !text.ends_with(unsigned) => Cell::Dressed,
@@ -49,7 +49,7 @@ impl Cell {
             None if is_digits(text.strip_prefix('+').unwrap_or(text)) => Cell::Code,
             // Dates and versions have several points or dashes.
             None if text.chars().any(char::is_numeric)
-                && text.chars().all(|letter| letter.is_numeric() || is_mark(letter))
+                && text.chars().all(|ch| ch.is_numeric() || is_symbol(ch))
                 && text.matches(['.', '-']).count() < 2 =>
             {
                 Cell::Formatted
@@ -58,7 +58,7 @@ impl Cell {
         }
     }
 
-    /// Returns whether a row with this cell is not a header.
+    /// Returns whether this cell shows that its row is data and not a header.
     pub(super) fn is_data(self) -> bool {
         !matches!(
             self,
@@ -67,13 +67,15 @@ impl Cell {
     }
 }
 
-/// Writes a cell that is a number as JSON. `mark` stands before its decimals.
-pub(super) fn write_number(record: &mut Vec<u8>, text: &str, mark: u8) {
+/// Writes a numeric cell as a JSON number, without thousands separators.
+pub(super) fn write_number(record: &mut Vec<u8>, text: &str, decimal_separator: u8) {
     let (unsigned, is_negative) = split_sign(text);
-    record.extend(is_negative.then_some(b'-'));
+    if is_negative {
+        record.push(b'-');
+    }
     record.extend(unsigned.bytes().filter_map(|byte| match byte {
         b'0'..=b'9' | b'e' | b'E' | b'+' | b'-' => Some(byte),
-        _ => (byte == mark).then_some(b'.'),
+        _ => (byte == decimal_separator).then_some(b'.'),
     }));
 }
 
@@ -89,16 +91,16 @@ fn of_number(text: &str) -> Option<Cell> {
         return None;
     }
     if let Some((digits, exponent)) = text.split_once(['e', 'E']) {
-        let (whole, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, "0"));
-        let is_sound = is_whole(whole)
+        let (integer, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, "0"));
+        let is_valid = is_whole(integer)
             && is_digits(fraction)
             && is_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent));
-        return is_sound.then_some(if digits.contains(',') { Cell::Comma } else { Cell::Point });
+        return is_valid.then_some(if digits.contains(',') { Cell::Comma } else { Cell::Point });
     }
-    let has_decimals = |mark: char, other: char| {
-        text.split_once(mark).is_some_and(|(whole, fraction)| {
+    let has_decimals = |decimal: char, thousands: char| {
+        text.split_once(decimal).is_some_and(|(integer, fraction)| {
             is_digits(fraction)
-                && (is_whole(whole) || is_grouped(whole, &[other]) || is_grouped(whole, &SPACES))
+                && (is_whole(integer) || is_grouped(integer, &[thousands]) || is_grouped(integer, &SPACES))
         })
     };
     match (has_decimals('.', ','), is_grouped(text, &['.']), has_decimals(',', '.'), is_grouped(text, &[',']))
@@ -114,13 +116,13 @@ fn of_number(text: &str) -> Option<Cell> {
     }
 }
 
-/// Returns whether one of these marks divides a whole number into thousands.
-fn is_grouped(text: &str, marks: &[char]) -> bool {
-    text.split_once(marks).is_some_and(|(first, rest)| {
+/// Returns whether `text` is an integer whose thousands are grouped by one of `separators`.
+fn is_grouped(text: &str, separators: &[char]) -> bool {
+    text.split_once(separators).is_some_and(|(first, rest)| {
         first.len() <= 3
             && first != "0"
             && is_whole(first)
-            && rest.split(marks).all(|group| group.len() == 3 && is_digits(group))
+            && rest.split(separators).all(|group| group.len() == 3 && is_digits(group))
     })
 }
 

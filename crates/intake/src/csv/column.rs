@@ -1,7 +1,7 @@
-//! `Column`: decides from all cells of a column whether they are numbers, booleans or text.
+//! Infers the type of a CSV column (number, boolean or string) from all of its cells.
 //!
-//! A table takes the type of a column from its first value. If each cell were judged alone, the postcode 10115
-//! would make a column of numbers, in which 01067 has no place.
+//! A table takes a column's type from its first value. If each cell were typed on its own, the postcode 10115 would
+//! create a numeric column that cannot hold 01067.
 
 use crate::csv::cell::Cell;
 use crate::csv::cell::Cell::{
@@ -9,28 +9,28 @@ use crate::csv::cell::Cell::{
     PointOrThousands, Text, Whole, Year,
 };
 
-/// A note shows so many characters of a cell.
+/// The maximum number of characters of a cell that a warning quotes.
 const SHOWN_CHARS_MAX: usize = 40;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
     pub(super) name: String,
-    /// A bit for each kind of cell that the column has had.
+    /// A bit set of the cell kinds seen in this column.
     seen: u16,
-    /// The first cell that is no plain number, with its line.
+    /// The line number and text of the first cell that is not a plain number.
     odd: Option<(u64, String)>,
 }
 
-/// How the cells of a column are written.
+/// The JSON type to which a column's cells are converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Numbers with this mark before their decimals.
+    /// Numbers with this decimal separator.
     Number(u8),
     Boolean,
     Text,
 }
 
-/// Which marks the columns of a file clearly put before decimals. They decide what `1,234` and `1.234` mean.
+/// The decimal separators that the file's columns use unambiguously. They decide how `1,234` and `1.234` are read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Decimals {
     has_points: bool,
@@ -38,7 +38,8 @@ pub(super) struct Decimals {
 }
 
 impl Decimals {
-    /// Spreadsheets choose another delimiter where the comma marks decimals, so `"1,5"` between commas is a list.
+    /// Decimal commas count only if the delimiter is not a comma. Spreadsheets in such locales use another delimiter,
+    /// so `"1,5"` in a comma-delimited file is a list.
     pub(super) fn of(columns: &[Column], delimiter: u8) -> Decimals {
         Decimals {
             has_points: columns.iter().any(Column::has_decimal_points),
@@ -52,7 +53,7 @@ impl Column {
         Column { name, seen: 0, odd: None }
     }
 
-    /// Returns whether the cell is the first of its kind.
+    /// Records the kind of a cell. Returns whether that kind is new to this column.
     pub(super) fn see(&mut self, text: &str, line: u64) -> bool {
         let cell = Cell::of(text);
         let is_new = !self.has(cell);
@@ -64,13 +65,13 @@ impl Column {
     }
 
     pub(super) fn kind(&self, Decimals { has_points, has_commas }: Decimals) -> Kind {
-        let is_open = self.has_only(&[Year, Whole, PointOrThousands, CommaOrThousands]);
+        let is_ambiguous = self.has_only(&[Year, Whole, PointOrThousands, CommaOrThousands]);
         if self.has_decimal_points()
             || self.has_only(&[Year, Whole])
-            || !has_commas && (self.has_only(&[Year, Whole, PointOrThousands]) || is_open && has_points)
+            || !has_commas && (self.has_only(&[Year, Whole, PointOrThousands]) || is_ambiguous && has_points)
         {
             Kind::Number(b'.')
-        } else if has_commas && (self.has_decimal_commas() || is_open && !has_points) {
+        } else if has_commas && (self.has_decimal_commas() || is_ambiguous && !has_points) {
             Kind::Number(b',')
         } else if self.has_only(&[Boolean]) {
             Kind::Boolean
@@ -79,19 +80,19 @@ impl Column {
         }
     }
 
-    /// Returns what the sender should know about the column.
+    /// Returns a warning for the sender if the column is converted in a way that may be surprising.
     pub(super) fn note(&self, decimals: Decimals) -> Option<String> {
         let name = &self.name;
         let has_numbers = self.has(Year) || self.has(Whole) || self.has(Point) || self.has(Comma);
         let is_plainly_text = self.has(Code) || self.has(PointGroups) || self.has(Text) && !has_numbers;
         let thousands =
-            |mark| if mark == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
+            |decimal| if decimal == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
         match (self.kind(decimals), &self.odd) {
             (Kind::Text, Some((line, cell))) if !is_plainly_text => Some(format!(
                 "the column {name:?} stays text, because {cell:?} in line {line} is not clearly a number"
             )),
-            (Kind::Number(mark), _) if self.has(thousands(mark).0) => {
-                Some(format!("in the column {name:?}, a {} divides thousands", thousands(mark).1))
+            (Kind::Number(decimal), _) if self.has(thousands(decimal).0) => {
+                Some(format!("in the column {name:?}, a {} divides thousands", thousands(decimal).1))
             }
             (Kind::Number(_) | Kind::Boolean, _) if self.has(Missing) => {
                 Some(format!("in the column {name:?}, cells such as NA, NULL and #DIV/0! count as empty"))
@@ -116,7 +117,7 @@ impl Column {
 
     /// Returns whether there are cells of these kinds, and no others but missing values.
     fn has_only(&self, cells: &[Cell]) -> bool {
-        let allowed = cells.iter().fold(0, |all, cell| all | bit(*cell));
+        let allowed = cells.iter().fold(0, |mask, cell| mask | bit(*cell));
         self.seen & allowed != 0 && self.seen & !(allowed | bit(Missing)) == 0
     }
 }

@@ -1,26 +1,27 @@
-//! `Dialect`: finds the delimiter and the header of CSV in its first rows.
+//! Detects the delimiter and the header row of CSV from its first rows.
 
 use crate::csv::cell::Cell;
 use crate::csv::row::Rows;
 use crate::window::Window;
 
-/// If several delimiters fit equally well, the last one counts. Cells have commas more often than tabs.
+/// The candidate delimiters. The last one wins a tie, because cells contain commas more often than tabs.
 const DELIMITERS: [u8; 4] = [b'|', b',', b';', b'\t'];
 
-/// The number of rows that are looked at, and how many of them may be titles above the header.
+/// The number of rows that are sampled, and how many of them may be title rows above the header.
 const ROWS_MAX: usize = 32;
 const TITLES_MAX: usize = 10;
 
-/// In input of an unknown format, a longer cell or one with more words is taken for text, not for a column's name.
+/// During format detection, a cell with more bytes or words than this counts as prose, and not as a column name.
 const NAME_BYTES_MAX: usize = 64;
 const NAME_WORDS_MAX: usize = 5;
 
 #[derive(Debug)]
 pub(super) struct Dialect {
     pub(super) delimiter: u8,
-    /// The number of rows with values above the header.
+    /// The number of non-empty title rows above the header.
     pub(super) titles: usize,
-    /// Whether the first row could be the header as well as a title, because no number below tells names from values.
+    /// Whether the first row could be either the header or a title, because no row below has a number that would tell
+    /// names from values.
     pub(super) is_in_doubt: bool,
     header: Vec<String>,
     /// How many of the rows below the header have as many cells as it has, and how many do not.
@@ -29,16 +30,19 @@ pub(super) struct Dialect {
 }
 
 impl Dialect {
-    /// Waits for two lines, and looks at all that has come with them.
+    /// Detects the dialect. Blocks until two lines have arrived, and samples whatever else is available by then.
     pub(super) fn find(window: &mut Window<'_>) -> Dialect {
         window.look(|head| lines(head) >= 2);
-        // A read that fills the buffer shows that more has come.
+        // A read that fills the buffer suggests that more input is available without blocking.
         while lines(window.ahead()) < ROWS_MAX && window.is_full() && window.fill() {}
-        let head = window.ahead();
-        let end = head.iter().rposition(|byte| b"\r\n".contains(byte)).filter(|_| window.is_full());
-        let head = head.get(..end.unwrap_or(head.len())).unwrap_or_default();
-        let tried = DELIMITERS.into_iter().filter_map(|delimiter| Dialect::with(head, delimiter));
-        let best = tried.max_by_key(|dialect| (dialect.fitting + 1, dialect.header.len()));
+        let mut sample = window.ahead();
+        if window.is_full()
+            && let Some(end) = sample.iter().rposition(|byte| b"\r\n".contains(byte))
+        {
+            sample = sample.get(..end).unwrap_or_default();
+        }
+        let candidates = DELIMITERS.into_iter().filter_map(|delimiter| Dialect::with(sample, delimiter));
+        let best = candidates.max_by_key(|dialect| (dialect.fitting + 1, dialect.header.len()));
         best.unwrap_or(Dialect::plain(b','))
     }
 
@@ -53,17 +57,18 @@ impl Dialect {
     }
 
     fn with(head: &[u8], delimiter: u8) -> Option<Dialect> {
-        let (mut window, mut rows) = (Window::new(Box::new(head), head.len()), Rows::new(delimiter));
-        let mut all: Vec<Vec<String>> = Vec::new();
-        while all.len() < ROWS_MAX && rows.advance(&mut window) == Ok(true) {
-            all.push(rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect());
+        let mut window = Window::new(Box::new(head), head.len());
+        let mut rows = Rows::new(delimiter);
+        let mut sample: Vec<Vec<String>> = Vec::new();
+        while sample.len() < ROWS_MAX && rows.advance(&mut window) == Ok(true) {
+            sample.push(rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect());
         }
-        let titles = all
+        let titles = sample
             .iter()
             .take(TITLES_MAX + 1)
             .position(|row| row.iter().skip(1).any(|cell| !cell.is_empty()))?;
-        let titles = titles + usize::from(has_group_names(all.get(titles..)?));
-        let (header, below) = all.get(titles..)?.split_first()?;
+        let titles = titles + usize::from(has_group_names(sample.get(titles..)?));
+        let (header, below) = sample.get(titles..)?.split_first()?;
         let fitting = below.iter().filter(|row| row.len() == header.len()).count();
         let is_in_doubt = titles > 0 && !below.iter().flatten().any(|cell| Cell::of(cell).is_data());
         let dialect = Dialect {
@@ -74,14 +79,16 @@ impl Dialect {
             fitting,
             unfitting: below.len() - fitting,
         };
-        // Otherwise a file with one column would lose its rows down to the first that has a delimiter.
+        // Skip title rows only above a plausible header. Otherwise a single-column file would lose all rows before the
+        // first one that contains a delimiter.
         let is_header =
             || dialect.fitting > dialect.unfitting && !header.iter().any(|name| Cell::of(name).is_data());
         (titles == 0 || is_header()).then_some(dialect)
     }
 }
 
-/// Returns whether a cell could name a column. Lines of logs have times, paths and brackets.
+/// Returns whether a cell could be a column name. Rules out the timestamps, brackets and `key=value` pairs of log
+/// lines.
 pub(super) fn is_name(cell: &str) -> bool {
     let is_year = Cell::of(cell) == Cell::Year;
     cell.len() <= NAME_BYTES_MAX

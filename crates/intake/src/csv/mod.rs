@@ -1,4 +1,4 @@
-//! `Csv`: turns each row of CSV, as spreadsheets save it, into a JSON object.
+//! Converts each row of CSV, as spreadsheets export it, into a JSON object.
 
 mod cell;
 mod column;
@@ -19,17 +19,18 @@ use crate::error::{Error, not_utf8};
 use crate::text::push_text;
 use crate::window::Window;
 
-/// How spreadsheets name a last row that adds up the others.
+/// Labels that spreadsheets use for a final totals row.
 const TOTALS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe"];
 
 #[derive(Debug)]
 pub(crate) struct Csv {
     rows: Rows,
     delimiter: u8,
-    /// The cells of the header as they were written. Files that were joined repeat them.
+    /// The header cells before empty and duplicate names are replaced. Used to detect repeated headers in concatenated
+    /// files.
     header: Vec<String>,
     columns: Vec<Column>,
-    /// It follows from the columns. It is kept so that a short row takes no work for the columns that it lacks.
+    /// Derived from `columns`. Cached so that the cost of a short row does not depend on the number of columns.
     decimals: Decimals,
     charset: Charset,
     titles: usize,
@@ -37,14 +38,14 @@ pub(crate) struct Csv {
     first_short: Option<u64>,
     first_repeat: Option<u64>,
     first_not_utf8: Option<u64>,
-    /// The line of the last row, if that begins with a word for a total.
+    /// The line number of the most recent row, if its first cell is a totals label.
     total: Option<u64>,
-    /// Whether the header has a space after each delimiter. Then such spaces are no part of the values.
+    /// Whether the header has a space after each delimiter. If so, values are trimmed.
     is_padded: bool,
     record: Vec<u8>,
 }
 
-/// What the cells with letters beyond ASCII have shown.
+/// The encoding detected from the non-ASCII cells so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Charset {
     Open,
@@ -52,21 +53,24 @@ enum Charset {
     Windows1252,
 }
 
-/// Returns whether input of an unknown format is CSV. It waits for a second line only after a likely header.
+/// Returns whether input of an unknown format is CSV. Blocks for a second line only if the first looks like a header.
 pub(crate) fn is_table(window: &mut Window<'_>) -> bool {
     let head = window.ahead().trim_ascii_start();
     let mut lines = head.split(|byte| b"\r\n".contains(byte)).filter(|line| !line.is_empty());
     let first = String::from_utf8_lossy(lines.next().unwrap_or_default());
     let names: Vec<&str> = first.split([',', ';', '\t', '|']).collect();
-    let may_be = lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_name(name));
-    named_delimiter(head).is_some() || may_be && Dialect::find(window).is_convincing()
+    let is_candidate = lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_name(name));
+    named_delimiter(head).is_some() || is_candidate && Dialect::find(window).is_convincing()
 }
 
 impl Csv {
     /// Reads up to the end of the header.
     pub(crate) fn open(window: &mut Window<'_>) -> Result<Csv, Error> {
-        let named = named_delimiter(window.ahead());
-        let dialect = named.map_or_else(|| Dialect::find(window), Dialect::plain);
+        let declared = named_delimiter(window.ahead());
+        let dialect = match declared {
+            Some(delimiter) => Dialect::plain(delimiter),
+            None => Dialect::find(window),
+        };
         if dialect.is_in_doubt {
             return Err(Error::Broken(format!(
                 "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
@@ -75,10 +79,12 @@ impl Csv {
             )));
         }
         let mut rows = Rows::new(dialect.delimiter);
-        for _ in 0..dialect.titles + usize::from(named.is_some()) {
+        for _ in 0..dialect.titles + usize::from(declared.is_some()) {
             rows.advance(window)?;
         }
-        let (mut charset, mut header, mut is_padded) = (Charset::Open, Vec::new(), false);
+        let mut charset = Charset::Open;
+        let mut header = Vec::new();
+        let mut is_padded = false;
         if rows.advance(window)? {
             is_padded =
                 rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
@@ -111,7 +117,7 @@ impl Csv {
         &self.columns
     }
 
-    /// Takes over what another reading has learned, if it found the same columns.
+    /// Adopts the column types that an earlier pass inferred, if that pass found the same column names.
     pub(crate) fn adopt(&mut self, columns: Vec<Column>) {
         if columns.iter().map(|column| &column.name).eq(self.columns.iter().map(|column| &column.name)) {
             self.decimals = Decimals::of(&columns, self.delimiter);
@@ -121,12 +127,13 @@ impl Csv {
 
     pub(crate) fn next(&mut self, window: &mut Window<'_>) -> Result<Option<&[u8]>, Error> {
         while self.rows.advance(window)? {
-            let ((mut cells, is_lossy), line) = (decode(&self.rows, &mut self.charset), self.rows.line);
+            let (mut cells, is_lossy) = decode(&self.rows, &mut self.charset);
+            let line = self.rows.line;
             if self.is_padded {
                 cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
             }
-            let bare = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
-            if self.header.len() > 1 && bare.eq(self.header.iter().map(String::as_str)) {
+            let trimmed = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
+            if self.header.len() > 1 && trimmed.eq(self.header.iter().map(String::as_str)) {
                 self.first_repeat.get_or_insert(line);
                 continue;
             }
@@ -142,26 +149,28 @@ impl Csv {
             if cells.len() < self.columns.len() {
                 self.first_short.get_or_insert(line);
             }
-            let mut has_news = false;
+            let mut has_new_kind = false;
             for (column, text) in self.columns.iter_mut().zip(cells.iter().map(|cell| cell.trim())) {
-                has_news |= !text.is_empty() && column.see(text, line);
+                has_new_kind |= !text.is_empty() && column.see(text, line);
             }
-            if has_news {
+            if has_new_kind {
                 self.decimals = Decimals::of(&self.columns, self.delimiter);
             }
             let is_total =
                 |cell: &Cow<'_, str>| TOTALS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
             self.total = cells.first().is_some_and(is_total).then_some(line);
-            // The record keeps the bytes that are no UTF-8.
-            let bytes = self
+            // If decoding was lossy, strings are written from the raw cells, so the record keeps the invalid UTF-8.
+            let raw_cells = self
                 .rows
                 .cells()
                 .map(|cell| is_lossy.then(|| if self.is_padded { cell.trim_ascii() } else { cell }));
-            self.first_not_utf8 = self.first_not_utf8.or(is_lossy.then_some(line));
+            if is_lossy {
+                self.first_not_utf8.get_or_insert(line);
+            }
             write_object(
                 &mut self.record,
                 &self.columns,
-                cells.iter().map(AsRef::as_ref).zip(bytes),
+                cells.iter().map(AsRef::as_ref).zip(raw_cells),
                 self.decimals,
             );
             window.expect_sound(self.record.len())?;
@@ -171,25 +180,34 @@ impl Csv {
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
-        let decimals = self.decimals;
-        let general = [
-            (self.titles > 0)
-                .then(|| format!("rows above the header are left out as titles: {}", self.titles)),
-            (self.charset == Charset::Windows1252)
-                .then(|| "the text is not in UTF-8, and is read as Windows-1252".to_owned()),
-            self.first_not_utf8.map(not_utf8),
-            (decimals.has_commas).then(|| "a comma in a number is read as the decimal mark".to_owned()),
-            self.total
-                .map(|line| format!("line {line} looks like a total, but it is a record like the others")),
-            self.first_short.map(|line| format!("line {line} is the first with fewer cells than the header")),
-            self.first_repeat
-                .map(|line| format!("line {line} repeats the header, and such rows are left out")),
-        ];
-        general.into_iter().chain(self.columns.iter().map(|column| column.note(decimals))).flatten().collect()
+        let mut warnings = Vec::new();
+        if self.titles > 0 {
+            warnings.push(format!("rows above the header are left out as titles: {}", self.titles));
+        }
+        if self.charset == Charset::Windows1252 {
+            warnings.push("the text is not in UTF-8, and is read as Windows-1252".to_owned());
+        }
+        if let Some(line) = self.first_not_utf8 {
+            warnings.push(not_utf8(line));
+        }
+        if self.decimals.has_commas {
+            warnings.push("a comma in a number is read as the decimal mark".to_owned());
+        }
+        if let Some(line) = self.total {
+            warnings.push(format!("line {line} looks like a total, but it is a record like the others"));
+        }
+        if let Some(line) = self.first_short {
+            warnings.push(format!("line {line} is the first with fewer cells than the header"));
+        }
+        if let Some(line) = self.first_repeat {
+            warnings.push(format!("line {line} repeats the header, and such rows are left out"));
+        }
+        warnings.extend(self.columns.iter().filter_map(|column| column.note(self.decimals)));
+        warnings
     }
 }
 
-/// Returns the delimiter that a first line such as `sep=;` names, as Excel reads it.
+/// Returns the delimiter that a first line such as `sep=;` declares, which is an Excel convention.
 fn named_delimiter(head: &[u8]) -> Option<u8> {
     match head {
         [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..]
@@ -198,7 +216,8 @@ fn named_delimiter(head: &[u8]) -> Option<u8> {
     }
 }
 
-/// Returns the cells of a row, and whether they have U+FFFD for some of their bytes.
+/// Decodes the cells of the current row as UTF-8 or Windows-1252. Also returns whether invalid bytes were replaced with
+/// U+FFFD.
 fn decode<'a>(rows: &'a Rows, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
     if let Ok(cells) =
         rows.cells().map(|cell| str::from_utf8(cell).map(Cow::from)).collect::<Result<Vec<_>, _>>()
@@ -209,26 +228,29 @@ fn decode<'a>(rows: &'a Rows, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool
         return (cells, false);
     }
     let chunks = || rows.cells().flat_map(<[u8]>::utf8_chunks);
-    let letters =
-        chunks().flat_map(|chunk| chunk.valid().chars()).filter(|letter| !letter.is_ascii()).count();
-    if *charset == Charset::Utf8 || letters > chunks().filter(|chunk| !chunk.invalid().is_empty()).count() {
+    let multibyte_chars =
+        chunks().flat_map(|chunk| chunk.valid().chars()).filter(|ch| !ch.is_ascii()).count();
+    if *charset == Charset::Utf8
+        || multibyte_chars > chunks().filter(|chunk| !chunk.invalid().is_empty()).count()
+    {
         return (rows.cells().map(String::from_utf8_lossy).collect(), true);
     }
     *charset = Charset::Windows1252;
     (rows.cells().map(|cell| WINDOWS_1252.decode_without_bom_handling(cell).0).collect(), false)
 }
 
-/// Gives each column a name of its own: `column_3` if it has none, and `name_2` if an earlier one has the same.
+/// Makes the column names unique: an unnamed column becomes `column_3`, and a duplicate becomes `name_2`.
 fn distinct_names(header: &[String]) -> Vec<String> {
-    let written: HashSet<&String> = header.iter().collect();
+    let originals: HashSet<&String> = header.iter().collect();
     let mut taken = HashSet::new();
-    let name_of = |(place, given): (usize, &String)| {
-        let base = if given.is_empty() { format!("column_{place}") } else { given.clone() };
-        // After a few tries, the place gives a number that equal names have not used, so the search stays short.
-        let numbers = (2..10).chain(place.max(10)..);
+    let name_of = |(position, original): (usize, &String)| {
+        let base = if original.is_empty() { format!("column_{position}") } else { original.clone() };
+        // After a few attempts, continue from the column's position, which earlier duplicates are unlikely to have
+        // used. This avoids a quadratic search.
+        let numbers = (2..10).chain(position.max(10)..);
         let mut names = std::iter::once(base.clone()).chain(numbers.map(|number| format!("{base}_{number}")));
         names
-            .find(|name| (name == given || !written.contains(name)) && taken.insert(name.clone()))
+            .find(|name| (name == original || !originals.contains(name)) && taken.insert(name.clone()))
             .unwrap_or(base)
     };
     (1..).zip(header).map(name_of).collect()
@@ -245,9 +267,10 @@ fn write_object<'c>(
     };
     record.clear();
     record.push(b'{');
-    for (column, (cell, bytes)) in columns.iter().zip(cells) {
-        let (kind, bare) = (column.kind(decimals), cell.trim());
-        if bare.is_empty() || kind != Kind::Text && Cell::of(bare) == Cell::Missing {
+    for (column, (cell, raw)) in columns.iter().zip(cells) {
+        let kind = column.kind(decimals);
+        let trimmed = cell.trim();
+        if trimmed.is_empty() || kind != Kind::Text && Cell::of(trimmed) == Cell::Missing {
             continue;
         }
         if record.len() > 1 {
@@ -256,9 +279,9 @@ fn write_object<'c>(
         quote(record, &column.name);
         record.push(b':');
         match kind {
-            Kind::Number(mark) => write_number(record, bare, mark),
-            Kind::Boolean => record.extend(bare.bytes().map(|byte| byte.to_ascii_lowercase())),
-            Kind::Text if let Some(bytes) = bytes => push_text(record, bytes),
+            Kind::Number(decimal) => write_number(record, trimmed, decimal),
+            Kind::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
+            Kind::Text if let Some(raw) = raw => push_text(record, raw),
             Kind::Text => quote(record, cell),
         }
     }

@@ -1,18 +1,18 @@
-//! `Rows`: divides CSV into rows and cells. It refuses the quotes that a lenient parser would misread.
+//! Splits CSV into rows and cells. Rejects malformed quoting that a lenient parser would misread.
 
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 use crate::error::Error;
 use crate::window::Window;
 
-/// The most cells of a row. A sheet of Excel has as many columns.
+/// The maximum number of cells in a row, which equals Excel's column limit.
 const CELLS_MAX: usize = 16_384;
 
 #[derive(Debug)]
 pub(super) struct Rows {
     parser: Reader,
     delimiter: u8,
-    /// The cells of the current row, one after the other, and where each ends.
+    /// The concatenated cells of the current row. `ends` has the end offset of each.
     bytes: Vec<u8>,
     ends: Vec<usize>,
     count: usize,
@@ -35,7 +35,7 @@ impl Rows {
         }
     }
 
-    /// Reads the next row that has a value. Returns whether there is one.
+    /// Reads the next row that is not blank. Returns `false` at the end of the input.
     pub(super) fn advance(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         while self.read(window)? {
             if self.cells().any(|cell| !cell.trim_ascii().is_empty()) {
@@ -60,15 +60,17 @@ impl Rows {
             window.begin();
         }
         let mut written = 0;
-        (self.count, self.line) = (0, window.line());
+        self.count = 0;
+        self.line = window.line();
         loop {
             window.peek();
             window.expect_sound(0).map_err(|error| self.with_cause(error))?;
             let bytes = self.bytes.get_mut(written..).unwrap_or_default();
             let ends = self.ends.get_mut(self.count..).unwrap_or_default();
-            let (result, read, bytes, ends) = self.parser.read_record(window.ahead(), bytes, ends);
+            let (result, read, new_bytes, new_cells) = self.parser.read_record(window.ahead(), bytes, ends);
             window.advance(read);
-            (written, self.count) = (written + bytes, self.count + ends);
+            written += new_bytes;
+            self.count += new_cells;
             match result {
                 ReadRecordResult::InputEmpty => {}
                 ReadRecordResult::OutputFull => self.bytes.resize(2 * self.bytes.len(), 0),
@@ -83,8 +85,8 @@ impl Rows {
                 ReadRecordResult::End => return Ok(false),
             }
         }
-        if let Some(fault) = quote_fault(window.record(), self.delimiter) {
-            return Err(Error::Broken(format!("line {}: {fault}", self.line)));
+        if let Some(message) = quote_fault(window.record(), self.delimiter) {
+            return Err(Error::Broken(format!("line {}: {message}", self.line)));
         }
         self.count_lines(window);
         Ok(true)
@@ -110,7 +112,7 @@ impl Rows {
     }
 }
 
-/// Returns what is wrong with the quotes of a row. A quote that is left open would swallow the following rows.
+/// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
 fn quote_fault(row: &[u8], delimiter: u8) -> Option<&'static str> {
     let mut quotes = memchr::memchr_iter(b'"', row);
     while let Some(opening) = quotes.next() {
