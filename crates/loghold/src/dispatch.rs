@@ -20,7 +20,7 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
             matches!(command, Command::Read(_) | Command::Tail(_) | Command::Sql(_) | Command::Query(_))
         }
     };
-    // The raw format has nothing but bytes, which makes sense only for records and the values of a query.
+    // The raw format prints bare bytes, which makes sense only for records and query results.
     if settings.format == OutputFormat::Raw && !prints_records {
         return Err(Failure::usage(
             "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
@@ -31,7 +31,8 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
     {
         return Err(Failure::usage("-o csv and -o parquet are for the rows of `loghold query`"));
     }
-    // The command that `with` or `sql` starts would inherit the higher limit, and may not be able to deal with it.
+    // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher
+    // limit, and may not handle it.
     if !matches!(arguments.command, Command::With(_) | Command::Sql(_)) {
         host::allow_handles();
     }

@@ -27,7 +27,10 @@ fn main() -> ExitCode {
     host::tune_allocator();
     #[cfg(feature = "engine")]
     if let Some(memory) = memory_as_engine() {
-        return engine::run(memory).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        return match engine::run(memory) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(_) => ExitCode::FAILURE,
+        };
     }
     match run().map_err(size_limit::explained) {
         Ok(code) => code,
@@ -38,19 +41,19 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the memory of the engine, if a daemon has started this process to be that.
+/// If a server has spawned this process as its SQL engine, returns the engine's memory limit.
 #[cfg(feature = "engine")]
 fn memory_as_engine() -> Option<u64> {
-    let mut words = std::env::args_os().skip(1);
-    words.next().filter(|first| first == query_wire::COMMAND)?;
-    words.next()?.to_str()?.parse().ok()
+    let mut arguments = std::env::args_os().skip(1);
+    if arguments.next()? != query_wire::COMMAND {
+        return None;
+    }
+    arguments.next()?.to_str()?.parse().ok()
 }
 
 fn run() -> Outcome<ExitCode> {
-    let arguments = config::completed(
-        &args::command().try_get_matches().unwrap_or_else(|error| output::end_with_usage(&error)),
-    )?
-    .0;
+    let matches = args::command().try_get_matches().unwrap_or_else(|error| output::end_with_usage(&error));
+    let arguments = config::completed(&matches)?.0;
     output::use_colors(arguments.global.color);
     logs::show(&arguments.global);
     dispatch::run(arguments)

@@ -1,4 +1,4 @@
-//! `loghold backup`: copies the streams of a daemon, which may run meanwhile.
+//! `loghold backup`: backs up the streams in a server's directory. The server may keep running.
 
 use quantity::show_bytes;
 use serde::Serialize;
@@ -11,13 +11,13 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_rows;
 
-/// One stream of the copy. Its fields are stable.
+/// The result for one stream. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct Copied {
     stream: String,
     last_record: u64,
     bytes: u64,
-    /// The damage that it has. The copy has what could be read.
+    /// Corruption found in the stream. The backup contains everything that was readable.
     damage: Option<String>,
 }
 
@@ -25,23 +25,30 @@ pub(crate) fn run(
     BackupArguments { dir, to, without_tables }: &BackupArguments,
     settings: &Settings,
 ) -> Outcome<Exit> {
-    let never = || {
+    let never_served = || {
         Failure::new(Exit::NotFound, format!("no daemon has served {}", dir.display()))
             .hint("the directory of `loghold serve DIR` comes first, and then that of the copy; a standby has no streams to copy")
     };
-    let claim = Identity::of(dir)?.and_then(|identity| identity.claim).ok_or_else(never)?;
-    let own =
-        || directory_url(&dir.join(Site::STORE).to_string_lossy()).map(String::from).map_err(Failure::usage);
-    let url = claim.store.map_or_else(own, Ok)?;
-    let store = (!without_tables).then(|| settings.store(&url)).transpose()?;
-    let mut all = Vec::new();
+    let claim = Identity::of(dir)?.and_then(|identity| identity.claim).ok_or_else(never_served)?;
+    let url = match claim.store {
+        Some(url) => url,
+        None => {
+            String::from(directory_url(&dir.join(Site::STORE).to_string_lossy()).map_err(Failure::usage)?)
+        }
+    };
+    let store = if *without_tables { None } else { Some(settings.store(&url)?) };
+    let mut reports = Vec::new();
     back_up(dir, to, store.as_ref(), &mut |BackedUp { name, last_record, bytes, damage, .. }| {
-        all.push(Copied { stream: name, last_record, bytes, damage });
+        reports.push(Copied { stream: name, last_record, bytes, damage });
     })?;
-    let cells = |one: &Copied| vec![one.stream.clone(), one.last_record.to_string(), show_bytes(one.bytes)];
-    print_rows(settings.format, &["STREAM", "LAST RECORD", "SIZE"], &all, cells)?;
-    let damaged: Vec<String> =
-        all.iter().filter_map(|one| Some(format!("{} ({})", one.stream, one.damage.as_ref()?))).collect();
+    let cells = |report: &Copied| {
+        vec![report.stream.clone(), report.last_record.to_string(), show_bytes(report.bytes)]
+    };
+    print_rows(settings.format, &["STREAM", "LAST RECORD", "SIZE"], &reports, cells)?;
+    let damaged: Vec<String> = reports
+        .iter()
+        .filter_map(|report| Some(format!("{} ({})", report.stream, report.damage.as_ref()?)))
+        .collect();
     if !damaged.is_empty() {
         return Err(Failure::new(
             Exit::Corrupt,

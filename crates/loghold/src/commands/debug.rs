@@ -1,5 +1,5 @@
-//! `loghold debug bundle`: prints one document for a bug report. It contains no secrets: only the names of
-//! variables, and URLs without credentials.
+//! `loghold debug bundle`: prints a diagnostic document for bug reports. It contains no secrets: environment variables
+//! appear by name only, and URLs without credentials.
 
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;

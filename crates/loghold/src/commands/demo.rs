@@ -1,4 +1,4 @@
-//! `loghold demo`: runs the crate `demo`, and prints its steps in the formats of this program.
+//! `loghold demo`: runs the `demo` crate, and prints its steps in the selected output format.
 
 use std::path::{Path, PathBuf};
 
@@ -15,24 +15,26 @@ use crate::reports::path::PathReport;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::Stream;
 
-/// The largest file of records that is read.
+/// The size limit of the input file.
 const INPUT_BYTES_MAX: usize = 512 << 20;
 
 pub(crate) fn run(arguments: &DemoArguments, settings: &Settings) -> Outcome<Exit> {
     let chunks = chunks(arguments)?;
     let notes = Notes::new(settings);
-    let place = Place::choose(arguments, settings)?;
-    let told = tell(settings.format, &place.path, chunks);
-    let removed = if place.is_kept {
-        notes.say(&format!("the data directory is kept: {}", place.path.display()));
+    let dir = Place::choose(arguments, settings)?;
+    let result = tell(settings.format, &dir.path, chunks);
+    let removed = if dir.is_kept {
+        notes.say(&format!("the data directory is kept: {}", dir.path.display()));
         Ok(())
     } else {
-        place.remove()
+        dir.remove()
     };
-    told.and(removed).map(|()| Exit::Done)
+    result?;
+    removed?;
+    Ok(Exit::Done)
 }
 
-/// A step, as the JSON formats print it. Its fields are an interface.
+/// One step of the demo. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct StepReport<'a> {
     number: usize,
@@ -60,17 +62,19 @@ impl StepReport<'_> {
 
 fn tell(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> Outcome<()> {
     let stop = Stop::listen(|_| {})?;
-    let (mut out, mut printed) = (Stream::new(format), Ok(()));
-    let told = demo::tell(data_dir, chunks, &mut |step| {
+    let mut out = Stream::new(format);
+    let mut printed = Ok(());
+    let result = demo::tell(data_dir, chunks, &mut |step| {
         printed = out.print_line(&StepReport::new(step), &step.to_string());
         printed.is_ok() && stop.exit().is_none()
     });
-    printed.and_then(|()| out.end())?;
-    told.map_err(|error| match error {
+    printed?;
+    out.end()?;
+    result.map_err(|error| match error {
         demo::Error::Hold(error) => error.into(),
-        demo::Error::Io(what, error) => Failure::io(what, &error),
-        demo::Error::Corrupt(what) => Failure::new(Exit::Corrupt, what),
-        demo::Error::Wrong(what) => Failure::new(Exit::Error, what),
+        demo::Error::Io(message, error) => Failure::io(message, &error),
+        demo::Error::Corrupt(message) => Failure::new(Exit::Corrupt, message),
+        demo::Error::Wrong(message) => Failure::new(Exit::Error, message),
         stopped @ demo::Error::Stopped(_) => {
             Failure::new(stop.exit().unwrap_or(Exit::Error), stopped.to_string())
         }
@@ -89,7 +93,7 @@ fn chunks(arguments: &DemoArguments) -> Outcome<Vec<DemoChunk>> {
     Ok(cut)
 }
 
-/// Where the demo's data directory is.
+/// The demo's data directory, and whether it is kept afterwards.
 struct Place {
     path: PathBuf,
     is_kept: bool,
@@ -97,7 +101,7 @@ struct Place {
 
 impl Place {
     fn choose(arguments: &DemoArguments, settings: &Settings) -> Outcome<Place> {
-        // The demo makes and damages chunks, so it never uses the directories that the environment names.
+        // The demo creates and corrupts chunks, so it ignores data directories that come from environment variables.
         match settings.given.data_dir.as_slice() {
             [] => {
                 let path = std::env::temp_dir().join(format!("loghold-demo-{}", std::process::id()));
@@ -121,7 +125,8 @@ impl Place {
 
     fn remove(&self) -> Outcome<()> {
         let failed = |error: std::io::Error| Failure::io("removing the demo's directory", &error);
-        let (Some(parent), Some(name)) = (self.path.parent(), self.path.file_name()) else { return Ok(()) };
+        let Some(parent) = self.path.parent() else { return Ok(()) };
+        let Some(name) = self.path.file_name() else { return Ok(()) };
         Disk::open(parent).and_then(|disk| disk.remove_tree(Path::new(name))).map_err(failed)
     }
 }

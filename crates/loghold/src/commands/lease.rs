@@ -1,6 +1,6 @@
-//! `loghold lease`: takes, lists, renews and breaks leases.
+//! `loghold lease`: acquires, lists, renews and breaks leases, which protect local chunks from deletion.
 //!
-//! Unlike the id of a chunk, the name of a lease cannot be shortened.
+//! Unlike chunk ids, lease names cannot be abbreviated.
 
 use crate::args::lease::LeaseCommand;
 use crate::args::settings::Settings;

@@ -1,5 +1,5 @@
-//! `loghold man` and `loghold completions`: print the man page of a command and the completion script of a
-//! shell, made from the same definition as the help.
+//! `loghold man` and `loghold completions`: print man pages and shell completion scripts, generated from the same clap
+//! definition as `--help`.
 
 use clap_complete::Shell;
 use clap_mangen::Man;
@@ -22,12 +22,12 @@ pub(crate) fn run(path: &[String]) -> Outcome<Exit> {
     let mut command = &root;
     for name in path {
         command = command.find_subcommand(name).ok_or_else(|| {
-            let known: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
+            let names: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
             let failure = Failure::usage(format!("{} has no command {name:?}", command.get_name()));
-            match nearest(name, &known) {
-                Some(near) => failure.hint(format!("did you mean {near:?}?")),
-                None if known.is_empty() => failure,
-                None => failure.hint(format!("it has {}", known.join(", "))),
+            match nearest(name, &names) {
+                Some(suggestion) => failure.hint(format!("did you mean {suggestion:?}?")),
+                None if names.is_empty() => failure,
+                None => failure.hint(format!("it has {}", names.join(", "))),
             }
         })?;
     }
@@ -39,12 +39,15 @@ pub(crate) fn run(path: &[String]) -> Outcome<Exit> {
         .source(concat!("loghold ", env!("CARGO_PKG_VERSION")));
     print(|out| {
         man.render(out)?;
-        notes.map_or(Ok(()), |notes| out.write_all(section(&notes).as_bytes()))
+        if let Some(notes) = notes {
+            out.write_all(section(&notes).as_bytes())?;
+        }
+        Ok(())
     })
 }
 
-/// Formats the text after the options. Sentences are filled. Indented lines and commands keep their line
-/// breaks, so that they can be copied.
+/// Renders clap's `after_help` text as a NOTES section in roff. Prose is wrapped. Indented lines and commands keep
+/// their line breaks, so that they can be copied.
 fn section(text: &str) -> String {
     let mut page = ".SH NOTES\n".to_string();
     let mut was_literal = false;

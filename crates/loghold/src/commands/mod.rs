@@ -1,4 +1,4 @@
-//! The commands: one file each.
+//! The CLI commands, one module each.
 
 pub(crate) mod apply;
 pub(crate) mod backup;

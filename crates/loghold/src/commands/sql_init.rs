@@ -1,7 +1,7 @@
-//! `loghold sql-init`: prints what a SQL engine needs to read the chunks with the right types, and to open
-//! only the files that a query needs.
+//! `loghold sql-init`: prints the setup code that a SQL engine needs to read the chunks with the right types and with
+//! partition pruning.
 //!
-//! A data directory is refused if an engine would take its name for a pattern.
+//! A data directory is rejected if an engine would interpret its path as a glob pattern.
 
 use std::path::PathBuf;
 
@@ -13,14 +13,14 @@ use crate::terminal::output::print;
 const DUCKDB: &str = include_str!("sql_init/duckdb.sql");
 const POLARS: &str = include_str!("sql_init/polars.py");
 const DATAFUSION: &str = include_str!("sql_init/datafusion.py");
-/// For the tables that a daemon serves.
+/// Templates that attach the Iceberg catalog of a running server.
 const ATTACH: &str = include_str!("sql_init/attach.sql");
 const ATTACH_IN_PYTHON: &str = include_str!("sql_init/attach.py");
 
-/// Names the list of files that `loghold with` makes for its command.
+/// The environment variable in which `loghold with` passes the path of its file list.
 const FILES_VARIABLE: &str = "LOGHOLD_FILES_JSON";
 
-/// The directories between a dataset and the file of a table.
+/// The Hive-style partition directories between a dataset's directory and a table's file.
 const LEVELS: &str = "first_block=*/last_block=*/chunk=*";
 
 pub(crate) fn run(arguments: &SqlInitArguments, settings: &Settings) -> Outcome<Exit> {
@@ -58,7 +58,7 @@ fn absolute(dir: &PathBuf) -> Outcome<String> {
     Ok(text.trim_end_matches('/').to_string())
 }
 
-/// Returns the SQL macros. Inside `loghold with`, they are followed by a variable with the files of its list.
+/// Returns the SQL macros. Inside `loghold with`, it also sets a SQL variable to the leased files.
 fn duckdb(dirs: &[String], files: Option<&str>) -> String {
     let globs: Vec<String> = dirs
         .iter()
@@ -94,7 +94,7 @@ fn python_list(dirs: &[String]) -> String {
     format!("[{}]", texts.join(", "))
 }
 
-/// Returns a Python string. JSON strings are valid in Python too.
+/// Quotes a Python string literal. JSON strings are valid in Python too.
 fn python_text(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -1,6 +1,6 @@
-//! `loghold with`: runs a command while a lease protects the files that it reads.
+//! `loghold with`: runs a command while a lease protects the chunk files that it reads from deletion.
 //!
-//! In the meantime other processes can use the data directory. Only the lease keeps the files in place.
+//! The data directory is not locked while the command runs, so other processes can use it.
 
 mod child;
 
@@ -29,17 +29,17 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-/// How long to wait for the data directory at the end, to release the lease. After that, the lease is left to
+/// How long to wait for the data directory's lock in order to release the lease. After that, the lease is left to
 /// expire.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How long to wait before a locked data directory is tried again.
+/// The delay between attempts to lock the data directory.
 const ASK_PAUSE: Duration = Duration::from_millis(25);
 
 /// How often the lease is renewed in its lifetime, so that two renewals may fail.
 const RENEWALS_PER_LIFETIME: u32 = 3;
 
-/// The shortest lifetime. A renewal may have to wait for the data directory.
+/// The minimum lease duration. It leaves time for a renewal to wait for the data directory's lock.
 const LIFETIME_MIN: Duration = Duration::from_secs(3);
 
 pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> Outcome<ExitCode> {
@@ -49,17 +49,17 @@ pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> Outcome<Exi
     let context = Context::new(settings.clone());
     let runtime = runtime()?;
     runtime.block_on(async {
-        // From here on, a signal cannot end this process before the lease is released.
+        // Handle signals from here on, so that they cannot kill this process before the lease is released.
         let mut signals = Signals::listen(&ENDING)?;
         let taken = take(&context, arguments, &mut signals).await?;
-        let mut keeper = Keeper { context, lease: taken.lease, lifetime: arguments.lease };
-        let ended = keeper.accompany(arguments, &taken.files, &mut signals).await;
-        keeper.release(&mut signals).await;
-        ended
+        let mut holder = Keeper { context, lease: taken.lease, lifetime: arguments.lease };
+        let result = holder.accompany(arguments, &taken.files, &mut signals).await;
+        holder.release(&mut signals).await;
+        result
     })
 }
 
-/// Takes the lease. Waits while another process has the data directory.
+/// Acquires the lease. Waits up to `--wait` while another process has locked the data directory.
 async fn take(context: &Context, arguments: &WithArguments, signals: &mut Signals) -> Outcome<Taken> {
     let command: Vec<_> = arguments.command.iter().map(|word| word.to_string_lossy()).collect();
     let lease = LeaseNewArguments {
@@ -70,22 +70,22 @@ async fn take(context: &Context, arguments: &WithArguments, signals: &mut Signal
         lifetime: arguments.lease,
         allow_gaps: arguments.allow_gaps,
     };
-    let taking = Taking { lease, tables: arguments.table.clone() };
+    let operation = Taking { lease, tables: arguments.table.clone() };
     let signal = async || signals.received().await;
-    let taken = ask(context, Context::hold, taking, arguments.wait, signal).await;
+    let taken = ask(context, Context::hold, operation, arguments.wait, signal).await;
     taken.map_err(|failure| match failure.exit {
         Exit::Locked => failure.hint("`--wait 1m` waits until it is free"),
         _ => failure,
     })
 }
 
-/// Opens the hold for one operation, or has `serve` run it. While another process has the data directory, tries
-/// again until a signal arrives.
+/// Runs one operation on the hold (the local chunk cache), directly or through the server that has it open. While
+/// another process has locked the data directory, retries until `lock_timeout` has passed or a signal arrives.
 async fn ask<O>(
     context: &Context,
     open: fn(&Context) -> Outcome<Hold>,
     operation: O,
-    time: Duration,
+    lock_timeout: Duration,
     mut signal: impl AsyncFnMut() -> Signal,
 ) -> Outcome<O::Report>
 where
@@ -93,16 +93,17 @@ where
     O::Report: Send,
 {
     let clock = Clock::system();
-    let deadline = clock.monotonic().saturating_add(time);
+    let deadline = clock.monotonic().saturating_add(lock_timeout);
     loop {
-        let (context, operation) = (context.clone(), operation.clone());
-        let asked = in_thread("a thread", move || {
+        let context = context.clone();
+        let operation = operation.clone();
+        let attempt = in_thread("a thread", move || {
             let access = context.access(open)?;
             let report = access.ask(&operation);
             access.close();
             report
         });
-        match asked.await? {
+        match attempt.await? {
             Err(failure) if failure.exit == Exit::Locked && clock.monotonic() < deadline => {
                 if let Ok(signal) = timeout(ASK_PAUSE, signal()).await {
                     return Err(Failure::new(exit_of(signal), "stopped before the command was run"));
@@ -121,7 +122,7 @@ struct Keeper {
 }
 
 impl Keeper {
-    /// Runs the command, and renews the lease until it ends.
+    /// Runs the command, and renews the lease until the command exits.
     async fn accompany(
         &mut self,
         arguments: &WithArguments,
@@ -131,69 +132,76 @@ impl Keeper {
         let data_dirs = self.context.settings.data_dirs();
         let data_dir = data_dirs.first().ok_or_else(|| Failure::usage("no data directory is given"))?;
         let list = FileList::write(data_dir, &self.lease.name, files)?;
-        let (program, words) =
+        let (program, program_arguments) =
             arguments.command.split_first().ok_or_else(|| Failure::usage("no command is given"))?;
         let mut command = Command::new(program);
-        command.args(words).env("LOGHOLD_LEASE", &self.lease.name).env("LOGHOLD_FILES_JSON", list.path());
+        command
+            .args(program_arguments)
+            .env("LOGHOLD_LEASE", &self.lease.name)
+            .env("LOGHOLD_FILES_JSON", list.path());
         if let Ok(data_dirs) = std::env::join_paths(data_dirs) {
             command.env("LOGHOLD_DATA_DIR", data_dirs);
         }
         if let Some(lines) = &list.lines {
             command.env("LOGHOLD_FILES", lines);
         } else {
-            // It may come from an outer `loghold with`.
+            // Do not pass on a value that was inherited from an outer `loghold with`.
             command.env_remove("LOGHOLD_FILES");
-            let why = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
-            self.context.notes.say(&format!("{why}: read the one in LOGHOLD_FILES_JSON"));
+            let reason = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
+            self.context.notes.say(&format!("{reason}: read the one in LOGHOLD_FILES_JSON"));
         }
         let mut child = Child::start(command)?;
-        let renewed = self.renew_for_ever();
-        tokio::pin!(renewed);
+        let renewal = self.renew_for_ever();
+        tokio::pin!(renewal);
         loop {
             tokio::select! {
-                ended = child.ended() => return ended.map(ExitCode::from),
+                result = child.ended() => return result.map(ExitCode::from),
                 signal = signals.received() => child.pass_on(signal),
-                () = &mut renewed => {}
+                () = &mut renewal => {}
             }
         }
     }
 
     /// Renews the lease [`RENEWALS_PER_LIFETIME`] times in its lifetime. Never returns.
     async fn renew_for_ever(&mut self) {
-        let pause = self.lifetime / RENEWALS_PER_LIFETIME;
+        let interval = self.lifetime / RENEWALS_PER_LIFETIME;
         let mut last_problem = LastProblem::default();
         loop {
-            sleep(pause).await;
+            sleep(interval).await;
             let arguments = LeaseRenewArguments { name: self.lease.name.clone(), lifetime: self.lifetime };
-            let problem = match self.ask_within(&LeaseCommand::Renew(arguments), pause).await {
+            let problem = match self.ask_within(&LeaseCommand::Renew(arguments), interval).await {
                 Ok(renewed) => {
                     self.lease = renewed;
                     None
                 }
                 Err(failure) if failure.exit == Exit::NotFound => {
-                    let what = failure.message;
-                    self.context.notes.say(&format!("{what}; the files that the command reads may go away"));
+                    let message = failure.message;
+                    self.context
+                        .notes
+                        .say(&format!("{message}; the files that the command reads may go away"));
                     // There is no lease left to renew.
                     return pending().await;
                 }
                 Err(failure) => {
-                    let (name, why) = (&self.lease.name, failure.message);
-                    Some(format!("the lease {name} could not be renewed yet: {why}"))
+                    let name = &self.lease.name;
+                    let reason = failure.message;
+                    Some(format!("the lease {name} could not be renewed yet: {reason}"))
                 }
             };
             last_problem.say(&self.context.notes, problem);
         }
     }
 
-    /// Runs a command for the lease, as soon as no other process has the data directory.
-    async fn ask_within(&self, command: &LeaseCommand, time: Duration) -> Outcome<LeaseReport> {
+    /// Renews or breaks the lease, waiting up to `lock_timeout` for the data directory's lock.
+    async fn ask_within(&self, command: &LeaseCommand, lock_timeout: Duration) -> Outcome<LeaseReport> {
         let context = Context { notes: Notes::none(), ..self.context.clone() };
-        // The directory was checked before. Another check would take time, while others may lock it.
-        let mut asked = ask(&context, Context::hold_or_new, command.clone(), time, pending).await?;
-        asked.pop().ok_or_else(|| Failure::new(Exit::NotFound, "the lease has just gone"))
+        // Skip the check that the directory is a hold. It passed before, and repeating it gives other processes time to
+        // take the lock.
+        let mut reports = ask(&context, Context::hold_or_new, command.clone(), lock_timeout, pending).await?;
+        reports.pop().ok_or_else(|| Failure::new(Exit::NotFound, "the lease has just gone"))
     }
 
-    /// Releases the lease, unless another process has the data directory for too long.
+    /// Releases the lease, unless the data directory stays locked for too long or a signal arrives.
     async fn release(&self, signals: &mut Signals) {
         let command = LeaseCommand::Break(LeaseBreakArguments { names: vec![self.lease.name.clone()] });
         let released = tokio::select! {
@@ -201,17 +209,20 @@ impl Keeper {
             _ = signals.received() => return self.say_it_stays("stopped"),
         };
         match released {
-            // The loss was reported when the lease could not be renewed. Or the lease was broken just now,
-            // which makes no difference to the command.
+            // A missing lease needs no message: either a failed renewal has reported it, or the lease was broken just
+            // now, too late to affect the command.
             Err(failure) if failure.exit != Exit::NotFound => self.say_it_stays(&failure.message),
             _ => {}
         }
     }
 
-    fn say_it_stays(&self, why: &str) {
+    fn say_it_stays(&self, reason: &str) {
         let expires = UNIX_EPOCH + Duration::from_millis(self.lease.expires_unix_ms);
-        let left = expires.duration_since(Clock::system().wall()).unwrap_or_default();
-        let (name, left) = (&self.lease.name, show_duration(left));
-        self.context.notes.say(&format!("the lease {name} stays, and ends by itself in {left}: {why}"));
+        let remaining = expires.duration_since(Clock::system().wall()).unwrap_or_default();
+        let name = &self.lease.name;
+        let remaining = show_duration(remaining);
+        self.context
+            .notes
+            .say(&format!("the lease {name} stays, and ends by itself in {remaining}: {reason}"));
     }
 }

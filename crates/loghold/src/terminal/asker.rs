@@ -1,4 +1,5 @@
-//! What passes between a command and the `serve` that runs an operation for it.
+//! The messages between a CLI command and the server that runs an operation on its behalf: JSON lines over a Unix
+//! socket.
 
 use crate::process::exit::Failure;
 use host::locked;
@@ -9,32 +10,32 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 
-/// What one process asks another to do.
+/// A request to run an operation, with the client's settings.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Asked<O> {
     pub(crate) operation: O,
     pub(crate) is_quiet: bool,
     pub(crate) is_verbose: bool,
-    /// The options for downloads that were given.
+    /// The download options that the client was given.
     pub(crate) download_options: Vec<String>,
-    /// The caller's variables that say where a store is.
+    /// The client's environment variables that locate the object store.
     pub(crate) store_variables: BTreeMap<String, String>,
 }
 
-/// A line of the answer.
+/// One line of the server's response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Said {
     Note(String),
     /// A line for stderr that is not a note, such as progress.
     Line(String),
     Row(Box<RawValue>),
-    /// The last line of an operation that has worked.
+    /// The last line of a successful operation.
     Report(Box<RawValue>),
-    /// The last line of one that has failed.
+    /// The last line of a failed operation.
     Failure(Failure),
 }
 
-/// Sends the lines of an answer. Each line waits until there is room for it. Cloning is cheap.
+/// Writes response lines to the client. A write blocks while the socket's buffer is full. Cloning is cheap.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer(Arc<Mutex<UnixStream>>);
 
@@ -43,10 +44,12 @@ impl Answer {
         Answer(Arc::new(Mutex::new(out)))
     }
 
+    /// Sends one line.
+    ///
     /// # Errors
-    /// Fails if the caller has ended.
-    pub(crate) fn say(&self, said: &Said) -> io::Result<()> {
-        let mut line = serde_json::to_vec(said)?;
+    /// Fails if the client has disconnected.
+    pub(crate) fn say(&self, message: &Said) -> io::Result<()> {
+        let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
         locked(&self.0).write_all(&line)
     }

@@ -1,4 +1,4 @@
-//! Asks the user before something is lost for good.
+//! Confirmation prompts for irreversible operations.
 
 use std::io::{self, BufRead, BufReader, IsTerminal};
 use std::path::Path;
@@ -7,7 +7,8 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::input::open;
 use crate::terminal::output::{plain, print_message};
 
-/// Fails unless the user agrees. `action` completes "this would". Without a terminal there is nobody to ask.
+/// Prompts the user, and fails unless the reply is yes. `action` completes the sentence "this would …". Also fails if
+/// stdin is not a terminal.
 pub(crate) fn confirm(action: &str) -> Outcome<()> {
     if !io::stdin().is_terminal() {
         return Err(unasked(action));
@@ -15,10 +16,13 @@ pub(crate) fn confirm(action: &str) -> Outcome<()> {
     ask(action, io::stdin().lock())
 }
 
-/// Like [`confirm`], for a command that has read its input from stdin.
+/// Like [`confirm`], but reads the reply from `/dev/tty`, for a command that has consumed stdin.
 pub(crate) fn confirm_after_input(action: &str) -> Outcome<()> {
-    let terminal = io::stderr().is_terminal().then(|| open(Path::new("/dev/tty")).ok()).flatten();
-    ask(action, BufReader::new(terminal.ok_or_else(|| unasked(action))?))
+    if !io::stderr().is_terminal() {
+        return Err(unasked(action));
+    }
+    let terminal = open(Path::new("/dev/tty")).map_err(|_| unasked(action))?;
+    ask(action, BufReader::new(terminal))
 }
 
 fn unasked(action: &str) -> Failure {
@@ -28,8 +32,8 @@ fn unasked(action: &str) -> Failure {
 fn ask(action: &str, mut terminal: impl BufRead) -> Outcome<()> {
     let (first, rest) = action.split_at_checked(1).unwrap_or_default();
     print_message(&format!("{}{}? [y/N]", first.to_uppercase(), plain(rest)));
-    let mut answer = String::new();
-    terminal.read_line(&mut answer).map_err(|error| Failure::io("reading the answer", &error))?;
-    let agrees = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
-    agrees.then_some(()).ok_or_else(|| Failure::new(Exit::Error, "nothing was removed"))
+    let mut reply = String::new();
+    terminal.read_line(&mut reply).map_err(|error| Failure::io("reading the answer", &error))?;
+    let agrees = matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes");
+    if agrees { Ok(()) } else { Err(Failure::new(Exit::Error, "nothing was removed")) }
 }

@@ -1,4 +1,4 @@
-//! Shows log events of the hold on stderr: warnings by default, all events with `-v`, only errors with `-q`.
+//! Prints `tracing` events on stderr: warnings by default, debug events with `-v`, only errors with `-q`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,19 +15,19 @@ use crate::terminal::output::{json_line, note_line, print_message, says_json};
 /// The crates whose events are shown.
 const OURS: [&str; 6] = ["buckets", "data_manager", "host", "loghold", "object_cache", "streams"];
 
-/// Shows the events of these crates from now on.
+/// Installs the global `tracing` subscriber.
 pub(crate) fn show(arguments: &GlobalArguments) {
     let level_max = match (arguments.quiet, arguments.verbose) {
         (true, _) => Level::ERROR,
         (false, true) => Level::DEBUG,
         (false, false) => Level::WARN,
     };
-    let ours = Targets::new().with_targets(OURS.map(|name| (name, level_max)));
-    // This only fails if there is another subscriber already. That one gets the events then.
-    let _somebody_listens = tracing_subscriber::registry().with(Messages.with_filter(ours)).try_init();
+    let targets = Targets::new().with_targets(OURS.map(|name| (name, level_max)));
+    // This fails only if a subscriber is already installed, which then receives the events.
+    let _already_installed = tracing_subscriber::registry().with(Messages.with_filter(targets)).try_init();
 }
 
-/// Prints each event like the program's other messages, so that it keeps clear of a progress bar.
+/// A `tracing` layer that prints each event like the program's other messages, as a note or a JSON line.
 struct Messages;
 
 impl<S: Subscriber> Layer<S> for Messages {
@@ -35,21 +35,19 @@ impl<S: Subscriber> Layer<S> for Messages {
         let mut fields = Fields::default();
         event.record(&mut fields);
         let message = fields.0.remove("message").unwrap_or_default();
-        print_message(&if says_json() {
+        let line = if says_json() {
             let level = event.metadata().level().as_str().to_ascii_lowercase();
-            json_line(
-                &level,
-                &message,
-                fields.0.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect(),
-            )
+            let fields = fields.0.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
+            json_line(&level, &message, fields.collect())
         } else {
             let fields = fields.0.iter().map(|(name, value)| format!(", {name}: {value}"));
             note_line(&(message + &fields.collect::<String>()))
-        });
+        };
+        print_message(&line);
     }
 }
 
-/// The fields of an event as text. One of them is its message.
+/// Collects the fields of an event as strings, including its `message`.
 #[derive(Default)]
 struct Fields(BTreeMap<&'static str, String>);
 

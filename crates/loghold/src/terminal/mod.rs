@@ -1,4 +1,4 @@
-//! What the person at the terminal sees and is asked.
+//! Terminal I/O: results on stdout, messages and progress on stderr, and confirmation prompts.
 
 pub(crate) mod asker;
 pub(crate) mod confirm;

@@ -1,4 +1,4 @@
-//! `Notes`: messages to the user on stderr, besides results and errors.
+//! Informational messages for the user, as opposed to a command's results and errors.
 
 use std::io::{self, IsTerminal, Write, stderr};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::process::exit::Failure;
 use crate::terminal::asker::{Answer, Asked, Said};
 use crate::terminal::output::{json_line, note_line, print_failure, print_message, says_json};
 
-/// How much is said, and where.
+/// Prints informational messages. It knows the verbosity and the destination, which is usually stderr.
 #[derive(Debug, Clone)]
 pub(crate) struct Notes {
     is_quiet: bool,
@@ -21,9 +21,9 @@ pub(crate) struct Notes {
 #[derive(Debug, Clone)]
 enum To {
     Stderr,
-    /// The log of `serve`. In JSON, each line names the command that runs inside `serve`.
+    /// The server's log. In JSON format, each line has the name of the job that wrote it.
     Log(Arc<str>),
-    /// The process that has asked `serve` for an operation.
+    /// The CLI process on whose behalf the server runs an operation.
     Asker(Answer),
 }
 
@@ -32,19 +32,19 @@ impl Notes {
         Notes { is_quiet: settings.given.quiet, is_verbose: settings.given.verbose, to: To::Stderr }
     }
 
-    /// Says nothing, for callers that read a report.
+    /// Returns an instance that suppresses all notes, for callers that only need an operation's result.
     pub(crate) fn none() -> Notes {
         Notes { is_quiet: true, is_verbose: false, to: To::Stderr }
     }
 
-    /// For a command that runs inside `serve`.
+    /// Returns an instance for a job, which is a command that runs inside the server.
     pub(crate) fn of_job(name: &str, settings: &Settings) -> Notes {
         Notes { to: To::Log(name.into()), ..Notes::new(settings) }
     }
 
-    /// For a process that has asked `serve` for an operation, as quiet or verbose as it wants.
-    pub(crate) fn to_asker<O>(asked: &Asked<O>, answer: &Answer) -> Notes {
-        Notes { is_quiet: asked.is_quiet, is_verbose: asked.is_verbose, to: To::Asker(answer.clone()) }
+    /// Returns an instance that forwards messages to the client of an operation, at the client's verbosity.
+    pub(crate) fn to_asker<O>(request: &Asked<O>, response: &Answer) -> Notes {
+        Notes { is_quiet: request.is_quiet, is_verbose: request.is_verbose, to: To::Asker(response.clone()) }
     }
 
     pub(crate) fn is_quiet(&self) -> bool {
@@ -60,24 +60,24 @@ impl Notes {
         matches!(self.to, To::Stderr) && stderr().is_terminal()
     }
 
-    /// Says something that the user should know.
+    /// Prints a message with the prefix `note:`, unless `--quiet` is set.
     pub(crate) fn say(&self, text: &str) {
         match &self.to {
             _ if self.is_quiet => {}
-            To::Asker(answer) => drop(answer.say(&Said::Note(text.to_owned()))),
+            To::Asker(response) => drop(response.say(&Said::Note(text.to_owned()))),
             _ => print_message(&self.json("info", text).unwrap_or_else(|| note_line(text))),
         }
     }
 
-    /// Prints a line that is not a note, such as progress.
+    /// Prints a line without a prefix, such as progress, even if `--quiet` is set.
     pub(crate) fn tell(&self, line: &str) {
         match &self.to {
-            To::Asker(answer) => drop(answer.say(&Said::Line(line.to_owned()))),
+            To::Asker(response) => drop(response.say(&Said::Line(line.to_owned()))),
             _ => print_message(&self.json("info", line).unwrap_or_else(|| line.to_owned())),
         }
     }
 
-    /// Reports why a command inside `serve` has failed.
+    /// Logs the error of a job that runs inside the server.
     pub(crate) fn fail(&self, failure: &Failure) {
         match self.json("error", &failure.message) {
             Some(line) => print_message(&line),
@@ -85,20 +85,22 @@ impl Notes {
         }
     }
 
-    /// Returns a message as JSON, if lines on stderr are for programs.
+    /// Formats a message as a JSON line. Returns `None` unless JSON logging is enabled.
     fn json(&self, level: &str, text: &str) -> Option<String> {
-        let mut more = Map::new();
+        let mut fields = Map::new();
         if let To::Log(name) = &self.to {
-            more.insert("command".to_owned(), (&**name).into());
+            fields.insert("command".to_owned(), (&**name).into());
         }
-        says_json().then(|| json_line(level, text, more))
+        says_json().then(|| json_line(level, text, fields))
     }
 }
 
-/// Takes the output of a command, whose lines are no notes.
+/// Lets a job write its regular output to the log, line by line and without the `note:` prefix.
 impl Write for Notes {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        String::from_utf8_lossy(lines).lines().for_each(|line| self.tell(line));
+        for line in String::from_utf8_lossy(lines).lines() {
+            self.tell(line);
+        }
         Ok(lines.len())
     }
 
@@ -107,14 +109,16 @@ impl Write for Notes {
     }
 }
 
-/// The last problem of a loop, so that the same one is not said again and again.
+/// Deduplicates the warnings of a retry or polling loop, by remembering the last one.
 #[derive(Debug, Default)]
 pub(crate) struct LastProblem(Option<String>);
 
 impl LastProblem {
-    /// Says what is wrong now, unless that was the last problem, too. `None` means that all is well.
+    /// Prints `problem`, unless the previous call had the same one. `None` means that the problem is resolved.
     pub(crate) fn say(&mut self, notes: &Notes, problem: Option<String>) {
-        if let Some(problem) = problem.as_ref().filter(|_| problem != self.0) {
+        if problem != self.0
+            && let Some(problem) = &problem
+        {
             notes.say(problem);
         }
         self.0 = problem;

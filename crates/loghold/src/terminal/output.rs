@@ -34,23 +34,22 @@ pub(crate) fn use_colors(when: clap::ColorChoice) {
 
 static SAYS_JSON: OnceLock<()> = OnceLock::new();
 
-/// Makes each line on stderr a JSON object, for programs that collect logs. This applies to the whole
-/// process.
+/// Enables JSON logging for the whole process: each line on stderr becomes a JSON object, for log collectors.
 pub(crate) fn say_json() {
     // This may be called more than once.
-    let _said = SAYS_JSON.set(());
+    let _already_enabled = SAYS_JSON.set(());
 }
 
 pub(crate) fn says_json() -> bool {
     SAYS_JSON.get().is_some()
 }
 
-/// Returns a message as one JSON object with the time.
-pub(crate) fn json_line(level: &str, message: &str, more: Map<String, Value>) -> String {
+/// Formats a log message as one JSON object with a timestamp and the given extra fields.
+pub(crate) fn json_line(level: &str, message: &str, extra_fields: Map<String, Value>) -> String {
     let time = show_time(Clock::system().wall());
     let mut line = json!({ "time": time, "level": level, "message": message });
     if let Some(fields) = line.as_object_mut() {
-        fields.extend(more);
+        fields.extend(extra_fields);
     }
     line.to_string()
 }
@@ -67,23 +66,23 @@ pub(crate) fn print_rows<R: Serialize>(
     })
 }
 
-/// Prints one result: as a line for each of its parts, or as an object.
+/// Prints one result: as aligned name-value lines in the table format, or as a JSON object.
 pub(crate) fn print_object<R: Serialize>(
     format: OutputFormat,
     object: &R,
-    parts: impl FnOnce() -> Vec<(&'static str, String)>,
+    fields: impl FnOnce() -> Vec<(&'static str, String)>,
 ) -> Outcome<Exit> {
     print_as(format, object, slice::from_ref(object), |out| {
-        let parts = parts();
-        let width = parts.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+        let fields = fields();
+        let width = fields.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
         let bold = heading_style();
-        parts
+        fields
             .iter()
             .try_for_each(|(name, value)| writeln!(out, "{bold}{name:<width$}{bold:#}  {}", plain(value)))
     })
 }
 
-/// Prints results as lines of text, for people and scripts alike, or as objects in the JSON formats.
+/// Prints results as one plain line each in the table format, or as objects in the JSON formats.
 pub(crate) fn print_lines<R: Serialize>(
     format: OutputFormat,
     rows: &[R],
@@ -97,25 +96,25 @@ pub(crate) fn print_lines<R: Serialize>(
     })
 }
 
-/// Prints `all` as one JSON document, `rows` as a line of JSON each, or what `text` writes.
+/// Prints `document` in the JSON format, `rows` in JSON Lines, or what `text` writes in the table format.
 fn print_as<R: Serialize>(
     format: OutputFormat,
-    all: &(impl Serialize + ?Sized),
+    document: &(impl Serialize + ?Sized),
     rows: &[R],
     text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Outcome<Exit> {
     print(|out| match format {
         OutputFormat::Table => text(out),
         OutputFormat::Json => {
-            serde_json::to_writer_pretty(&mut *out, all)?;
+            serde_json::to_writer_pretty(&mut *out, document)?;
             out.write_all(b"\n")
         }
         OutputFormat::Jsonl | OutputFormat::Raw => rows.iter().try_for_each(|row| write_json_line(out, row)),
     })
 }
 
-/// Prints results one by one through a buffer: as one array in JSON, or below one heading in a table. The
-/// array ends with the stream, so that it is whole also after a failure or a signal.
+/// A buffered writer that prints results incrementally: as one array in JSON, or below one header row in a table.
+/// Dropping it closes the array, so the output is valid JSON even after an error or a signal.
 pub(crate) struct Stream {
     out: BufWriter<Box<dyn Write + Send>>,
     is_ended: bool,
@@ -134,18 +133,18 @@ impl Stream {
         Stream { out: BufWriter::new(Box::new(out)), is_ended: false, format, count: 0 }
     }
 
-    /// For a command that runs inside `serve`: its results are reported as notes.
+    /// Prints to the server's log instead of stdout, for a job that runs inside the server.
     pub(crate) fn to_notes(notes: &Notes) -> Stream {
         Stream::to(notes.clone(), OutputFormat::Table)
     }
 
-    /// Prints a result at once: as a line of text, for people and scripts alike.
+    /// Prints and flushes one result: `line` in the text formats, or `row` as JSON.
     pub(crate) fn print_line<R: Serialize>(&mut self, row: &R, line: &str) -> Outcome<()> {
         self.write(|| row, |out, _| out.write_all(format!("{line}\n").as_bytes()))?;
         self.flush()
     }
 
-    /// Prints a result at once: as a row of a table.
+    /// Prints and flushes one result, as a table row or as JSON. The header is printed before the first row.
     pub(crate) fn print_row<R: Serialize>(
         &mut self,
         headings: &[&str],
@@ -162,14 +161,15 @@ impl Stream {
         self.flush()
     }
 
-    /// Prints what `row` returns as JSON, or what `text` writes in the other formats. `text` learns whether
-    /// this is the first result.
+    /// Prints one result without flushing: the value of `row` in the JSON formats, or else what `text` writes. The
+    /// second argument of `text` is true for the first result.
     pub(crate) fn write<R: Serialize>(
         &mut self,
         row: impl FnOnce() -> R,
         text: impl FnOnce(&mut dyn Write, bool) -> io::Result<()>,
     ) -> Outcome<()> {
-        let (out, is_first) = (&mut self.out, self.count == 0);
+        let out = &mut self.out;
+        let is_first = self.count == 0;
         self.count += 1;
         let written = match self.format {
             OutputFormat::Json => out
@@ -181,12 +181,11 @@ impl Stream {
         written.map_err(|error| not_printed(&error))
     }
 
-    /// Flushes what was printed, so that it can be read.
     pub(crate) fn flush(&mut self) -> Outcome<()> {
         self.out.flush().map_err(|error| not_printed(&error))
     }
 
-    /// Ends the output, and flushes it. Unlike the end of the stream, this reports an error.
+    /// Closes the JSON array, if there is one, and flushes. Unlike `drop`, this reports write errors.
     pub(crate) fn end(&mut self) -> Outcome<()> {
         self.is_ended = true;
         let end: &[u8] = match (self.format, self.count) {
@@ -202,38 +201,38 @@ impl Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         if !self.is_ended {
-            // Something else has failed before, and is reported.
+            // The command is already ending for another reason, so a write error is ignored.
             let _unprinted = self.end();
         }
     }
 }
 
-/// Writes to stdout through a buffer, byte for byte. A stream that removes colours would also remove bytes
-/// from paths. Returns the exit code of a command that is done with it.
+/// Runs `write` on buffered stdout, and returns [`Exit::Done`]. It bypasses `anstream`, whose stripping of colour codes
+/// would also remove bytes from paths.
 pub(crate) fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Outcome<Exit> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let written = write(&mut out).and_then(|()| out.flush());
-    written.map(|()| Exit::Done).map_err(|error| not_printed(&error))
+    write(&mut out).map_err(|error| not_printed(&error))?;
+    out.flush().map_err(|error| not_printed(&error))?;
+    Ok(Exit::Done)
 }
 
-/// Returns why results could not be written to stdout.
+/// Converts an error from writing to stdout.
 fn not_printed(error: &io::Error) -> Failure {
     match error.kind() {
-        // The program that reads the pipe has ended, as `head` does when it has enough. That is not an error
-        // to report.
+        // The reader of the pipe has exited, as `head` does. The command ends without a message.
         io::ErrorKind::BrokenPipe => Failure::new(Exit::PipeClosed, ""),
         _ => Failure::io("writing to stdout", error),
     }
 }
 
-/// Returns the cell for a number that may be missing.
+/// Formats an optional number for a table, as `none` if it is missing.
 pub(crate) fn or_none(number: Option<impl ToString>) -> String {
     number.map_or_else(|| "none".to_owned(), |number| number.to_string())
 }
 
-/// Prints a line on stderr. If stderr is closed, nobody reads it.
+/// Prints a line on stderr, with passwords redacted. Write errors are ignored.
 pub(crate) fn print_message(line: &str) {
-    let _nobody_to_tell = writeln!(anstream::stderr().lock(), "{}", without_passwords(line));
+    let _ignored = writeln!(anstream::stderr().lock(), "{}", without_passwords(line));
 }
 
 /// Reports on stderr why the program has failed.
@@ -242,7 +241,10 @@ pub(crate) fn print_failure(failure: &Failure) {
         return;
     }
     if says_json() {
-        let hint = failure.hint.iter().map(|hint| ("hint".to_owned(), json!(hint))).collect();
+        let mut hint = Map::new();
+        if let Some(text) = &failure.hint {
+            hint.insert("hint".to_owned(), json!(text));
+        }
         return print_message(&json_line("error", &failure.message, hint));
     }
     print_message(&format!("{ERROR}error:{ERROR:#} {}", plain(&failure.message)));
@@ -251,24 +253,28 @@ pub(crate) fn print_failure(failure: &Failure) {
     }
 }
 
-/// Ends the program with the help, or with a mistake in the command line. Both may quote a URL of an option or a variable.
+/// Prints clap's help or usage error, and exits. Passwords are redacted, because the text may quote a URL from an
+/// option or an environment variable.
 pub(crate) fn end_with_usage(error: &clap::Error) -> ! {
     let text = error.render().to_string();
-    let shown = without_passwords(&text);
-    if shown == text {
+    let redacted = without_passwords(&text);
+    if redacted == text {
         error.exit();
     }
-    let _nobody_to_tell =
-        if error.use_stderr() { write!(io::stderr(), "{shown}") } else { write!(io::stdout(), "{shown}") };
+    let _ignored = if error.use_stderr() {
+        write!(io::stderr(), "{redacted}")
+    } else {
+        write!(io::stdout(), "{redacted}")
+    };
     std::process::exit(error.exit_code())
 }
 
-/// Returns a note as a line for stderr.
+/// Formats a message with the prefix `note:`.
 pub(crate) fn note_line(text: &str) -> String {
     format!("{NOTE}note:{NOTE:#} {}", plain(text))
 }
 
-/// Returns text from elsewhere with its control characters escaped.
+/// Escapes control characters, so that untrusted text cannot inject terminal escape sequences.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     if text.chars().any(char::is_control) {
         text.chars()
@@ -284,12 +290,12 @@ fn write_json_line(out: &mut (impl Write + ?Sized), row: &impl Serialize) -> io:
     out.write_all(b"\n")
 }
 
-/// Returns bold text, if stdout takes colours.
+/// Returns the style for headings: bold if stdout supports colours.
 fn heading_style() -> Style {
     if AutoStream::choice(&io::stdout()) == ColorChoice::Never { Style::new() } else { BOLD }
 }
 
-/// Writes a table. Each column is as wide as its widest cell, except the last one, which is not filled up.
+/// Writes a table. Each column is padded to its widest cell, and lines have no trailing spaces.
 fn write_table(out: &mut dyn Write, bold: Style, headings: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
     if rows.is_empty() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Shows on stderr how far a loop of the crate `service` is, and what it reports: with bars on a terminal, and
-//! otherwise with a plain line every few seconds.
+//! Shows the progress and the notices of chunk downloads (from the `service` crate) on stderr: progress bars on a
+//! terminal, and otherwise a plain line every few seconds.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -25,16 +25,16 @@ const FAILURES_SAID_MAX: usize = 20;
 /// How many chunks get a bar of their own.
 const CHUNK_BARS_MAX: usize = 8;
 
-/// The shown rate is an average over about this time, so that it follows changes, but does not jump.
+/// The time constant of the moving average that smooths the download rate.
 const RATE_MEMORY_MS: u128 = 3_000;
 
-/// If nothing arrives for this long, the earlier rate says nothing about the time that is left.
+/// After this long without new bytes, the rate is shown as 0 and no remaining time is estimated.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// Shows the progress of a run.
+/// Shows the progress of a set of chunk downloads.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// Hidden unless the user is at a terminal.
+    /// The progress bars. They are hidden unless stderr is a terminal.
     bars: MultiProgress,
     total: ProgressBar,
     of_chunks: HashMap<ChunkId, ProgressBar>,
@@ -64,7 +64,7 @@ impl Progress {
         }
     }
 
-    /// Shows the progress at `elapsed` since the run began.
+    /// Updates the display. `elapsed` is the time since the downloads began.
     pub(crate) fn show(&mut self, elapsed: Duration, overall: &Overall, chunks: &[ChunkProgress]) {
         let line = summary(overall, chunks.len(), self.rate.at(elapsed, overall.bytes_fetched));
         if !self.bars.is_hidden() {
@@ -82,7 +82,7 @@ impl Progress {
         }
     }
 
-    /// Shows a bar for each of the first chunks. The bars of chunks that are done disappear.
+    /// Shows a bar for each of the first few downloads in flight, and removes the bars of finished ones.
     fn show_chunks(&mut self, chunks: &[ChunkProgress]) {
         self.of_chunks.retain(|id, bar| {
             let is_shown = chunks.iter().any(|chunk| chunk.id == *id);
@@ -114,8 +114,8 @@ impl Progress {
         if self.bars.is_hidden() {
             self.notes.say(text);
         } else {
-            // If stderr is closed, nobody reads this.
-            let _nobody_to_tell = self.bars.println(note_line(text));
+            // A write error means that stderr is closed, and is ignored.
+            let _ignored = self.bars.println(note_line(text));
         }
     }
 
@@ -129,7 +129,7 @@ impl Progress {
         for bar in self.of_chunks.values().chain([&self.total]) {
             bar.finish_and_clear();
         }
-        let _nobody_to_tell = self.bars.clear();
+        let _ignored = self.bars.clear();
     }
 }
 
@@ -140,10 +140,10 @@ impl Listener for Progress {
                 self.say(&format!("chunk {}: {step}", hex_id(&id)));
             }
             Notice::Step(..) => {}
-            Notice::Failure(id, what) => {
+            Notice::Failure(id, reason) => {
                 self.failures_said += 1;
                 if self.notes.is_verbose() || self.failures_said <= FAILURES_SAID_MAX {
-                    self.say(&format!("chunk {}: {what}", hex_id(&id)));
+                    self.say(&format!("chunk {}: {reason}", hex_id(&id)));
                 } else if self.failures_said == FAILURES_SAID_MAX + 1 {
                     self.say("more chunks fail, which are not named one by one (-v names all)");
                 }
@@ -173,21 +173,21 @@ fn summary(overall: &Overall, in_flight: usize, rate: u64) -> String {
         add(format!("{} given up", overall.chunks_given_up));
     }
     match overall.bytes_all {
-        Some(all) => add(format!("{} of {}", show_bytes(overall.bytes_done), show_bytes(all))),
+        Some(total) => add(format!("{} of {}", show_bytes(overall.bytes_done), show_bytes(total))),
         None => add(show_bytes(overall.bytes_done)),
     }
     add(format!("{}/s", show_bytes(rate)));
     if in_flight > 0 {
         add(format!("{in_flight} in flight"));
     }
-    let left = overall.bytes_all.map(|all| all.saturating_sub(overall.bytes_done));
+    let left = overall.bytes_all.map(|total| total.saturating_sub(overall.bytes_done));
     if let Some(seconds) = left.filter(|&left| left > 0).and_then(|left| left.checked_div(rate)) {
         add(format!("{} left", show_duration(Duration::from_secs(seconds.max(1)))));
     }
     line
 }
 
-/// A smoothed rate.
+/// An exponential moving average of a byte rate.
 #[derive(Debug, Default)]
 struct Rate {
     at: Duration,
@@ -199,13 +199,13 @@ struct Rate {
 }
 
 impl Rate {
-    /// Takes a reading of a counter that only grows, and returns the rate in bytes per second.
+    /// Adds a sample of a monotonic byte counter, and returns the smoothed rate in bytes per second.
     fn at(&mut self, now: Duration, bytes: u64) -> u64 {
-        let past_ms = now.saturating_sub(self.at).as_millis();
-        if past_ms >= 50 {
-            let latest = u128::from(bytes.saturating_sub(self.bytes)) * 1_000 / past_ms;
-            self.smooth = Some(self.smooth.map_or(latest, |smooth| {
-                (smooth * RATE_MEMORY_MS + latest * past_ms) / (RATE_MEMORY_MS + past_ms)
+        let elapsed_ms = now.saturating_sub(self.at).as_millis();
+        if elapsed_ms >= 50 {
+            let latest = u128::from(bytes.saturating_sub(self.bytes)) * 1_000 / elapsed_ms;
+            self.smooth = Some(self.smooth.map_or(latest, |average| {
+                (average * RATE_MEMORY_MS + latest * elapsed_ms) / (RATE_MEMORY_MS + elapsed_ms)
             }));
             self.at = now;
             if bytes > self.bytes {

@@ -1,6 +1,6 @@
-//! Ranges of blocks in text: `a..b` without its end, or `a..=b` with its last block.
+//! Parses and formats block ranges: `a..b` (half-open) or `a..=b` (inclusive).
 //!
-//! Empty ranges are refused, and so is everything but plain decimal numbers.
+//! Empty ranges are rejected, and so is anything but plain decimal numbers.
 
 use std::ops::Range;
 
@@ -38,12 +38,12 @@ pub(crate) fn parse_block(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("{text} is too high: block numbers end at {}", u64::MAX))
 }
 
-/// Shows a half-open range the way [`parse_block_range`] reads it.
+/// Formats a half-open range in the syntax of [`parse_block_range`].
 pub(crate) fn show_block_range(range: &Range<u64>) -> String {
     format!("{}..{}", range.start, range.end)
 }
 
-/// Shows the first few of many ranges, so that a message stays short.
+/// Formats a list of ranges, truncated to the first few so that a message stays short.
 pub(crate) fn show_block_ranges(ranges: &[Range<u64>]) -> String {
     const SHOWN_MAX: usize = 5;
     let text = ranges.iter().take(SHOWN_MAX).map(show_block_range).collect::<Vec<_>>().join(", ");

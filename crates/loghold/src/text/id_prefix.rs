@@ -1,4 +1,4 @@
-//! A chunk id in text: the whole id, or its first digits if only one chunk begins with them.
+//! Abbreviated chunk ids: as with Git commits, any unique prefix identifies a chunk.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,13 +29,12 @@ impl IdPrefix {
         Ok(IdPrefix(digits.to_ascii_lowercase()))
     }
 
-    /// Returns the only chunk among `known` whose id begins with these digits.
-    pub(crate) fn resolve(&self, known: &BTreeSet<ChunkId>) -> Outcome<ChunkId> {
-        // The ids that begin with the prefix lie between the prefix filled up with `0` and the prefix filled
-        // up with `f`.
-        let [least, most] = [format!("{:0<64}", self.0), format!("{:f<64}", self.0)]
-            .map(|digits| parse_hex_id(&digits).unwrap_or_default());
-        let mut found = known.range(least..=most);
+    /// Returns the only id in `ids` that starts with this prefix. Fails if there is none, or more than one.
+    pub(crate) fn resolve(&self, ids: &BTreeSet<ChunkId>) -> Outcome<ChunkId> {
+        // The matching ids lie between the prefix padded with `0` and the prefix padded with `f`.
+        let lowest = parse_hex_id(&format!("{:0<64}", self.0)).unwrap_or_default();
+        let highest = parse_hex_id(&format!("{:f<64}", self.0)).unwrap_or_default();
+        let mut found = ids.range(lowest..=highest);
         match (found.next(), found.next()) {
             (Some(&id), None) => Ok(id),
             (Some(first), Some(second)) => {
@@ -48,7 +47,7 @@ impl IdPrefix {
     }
 }
 
-/// Returns the first digits of an id, for a table. [`IdPrefix`] can read them.
+/// Abbreviates an id for display, in a form that [`IdPrefix`] can parse.
 pub(crate) fn short_id(id: &[u8; 32]) -> String {
     hex_id(id).chars().take(14).collect()
 }
@@ -61,8 +60,8 @@ mod tests {
     fn a_prefix_names_a_chunk_only_when_it_names_one() {
         let mut near = [0xabu8; 32];
         near[5] = 1;
-        let known = BTreeSet::from([[0xcd; 32], [0xab; 32], near]);
-        let resolve = |text: &str| IdPrefix::parse(text).unwrap().resolve(&known);
+        let ids = BTreeSet::from([[0xcd; 32], [0xab; 32], near]);
+        let resolve = |text: &str| IdPrefix::parse(text).unwrap().resolve(&ids);
         assert_eq!(resolve("0xcdcd"), Ok([0xcd; 32]));
         assert_eq!(resolve(&short_id(&near)), Ok(near));
         assert_eq!(resolve("ABABABABABab"), Ok([0xab; 32]));

@@ -1,8 +1,8 @@
-//! A mirror in text: `PREFIX=OTHER`, which are the beginnings of two URLs.
+//! Parses a mirror option, `PREFIX=OTHER`, in which both sides are URL prefixes.
 
 use data_manager::options::Mirror;
 
-/// Parses `PREFIX=OTHER`. URLs may contain `=` themselves, so the text is divided where both sides are URLs.
+/// Parses `PREFIX=OTHER`. URLs may contain `=` themselves, so the split is at the first `=` where both sides are URLs.
 pub(crate) fn parse_mirror(text: &str) -> Result<Mirror, String> {
     text.match_indices('=')
         .map(|(at, _)| text.split_at(at))
@@ -17,12 +17,12 @@ pub(crate) fn parse_mirror(text: &str) -> Result<Mirror, String> {
         })
 }
 
-/// Returns a URL with its scheme and host in lower case, as they are compared.
+/// Lowercases the scheme and the host of a URL, so that it can be compared as a string.
 fn with_plain_host(text: &str) -> String {
     let host = text.find("://").map_or(0, |at| at + 3);
     let end = text.get(host..).and_then(|rest| rest.find('/')).map_or(text.len(), |len| host + len);
     let (front, path) = text.split_at(end);
-    // If there is a user name before the host, nothing is changed, because its case matters.
+    // A URL with a user name is left unchanged, because user names are case-sensitive.
     if front.contains('@') { text.to_string() } else { front.to_ascii_lowercase() + path }
 }
 

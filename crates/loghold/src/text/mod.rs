@@ -1,4 +1,4 @@
-//! Values as people type them and read them.
+//! Parsing and formatting of command-line values: ranges, ids, mirrors and timestamps.
 
 pub(crate) mod block_range;
 pub(crate) mod id_prefix;

@@ -1,17 +1,17 @@
-//! Ranges of records in text: one id, or a range `a..b` (half-open), `a..=b`, `a..`, `..b`.
+//! Parses and formats ranges of record ids: a single id, `a..b` (half-open), `a..=b`, `a..` or `..b`.
 //!
-//! Empty ranges are refused, and so is everything but plain decimal numbers.
+//! Empty ranges are rejected, and so is anything but plain decimal numbers.
 
 use std::ops::{Bound, Range};
 
 use rtrans::TransId;
 
-/// A half-open range of ids, as it was typed.
+/// A half-open range of record ids from the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RecordRange {
-    /// Ids begin with 1. A start of 0 means that none was typed, and an end of `u64::MAX` that there is none.
+    /// Ids start at 1. A start of 0 and an end of `u64::MAX` mean that the range is unbounded on that side.
     pub(crate) ids: Range<u64>,
-    /// Whether a single id was typed.
+    /// Whether the user gave a single id instead of a range.
     pub(crate) is_single: bool,
 }
 
@@ -21,7 +21,8 @@ impl RecordRange {
         RecordRange { ids: 0..u64::MAX, is_single: false }
     }
 
-    /// Returns the range as ids. If a start was typed, records in the range that no longer exist are reported.
+    /// Returns the bounds for a log scan. With an explicit start, the scan reports records in the range that were
+    /// trimmed.
     pub(crate) fn bounds(&self) -> (Bound<TransId>, Bound<TransId>) {
         let end = TransId::new(self.ids.end).unwrap_or(TransId::FIRST);
         (TransId::new(self.ids.start).map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(end))
@@ -44,7 +45,8 @@ pub(crate) fn parse_record(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| too_high(text))
 }
 
-/// The highest number is not an id, because every id needs one after it that can end a range.
+/// Returns the error message for an id that is too high. `u64::MAX` is not an id, because a half-open range needs the
+/// id after it.
 fn too_high(text: &str) -> String {
     format!("{text} is too high: ids end at {}", u64::MAX - 1)
 }

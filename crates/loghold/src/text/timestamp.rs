@@ -1,6 +1,6 @@
-//! Times in text. Without a zone, a typed time is the user's local one, as in `date`.
+//! Parses and formats timestamps. Input without a time zone is local time, as in `date`.
 //!
-//! Text that could be read in two ways is refused. Times are shown in UTC, and end in Z.
+//! Ambiguous input is rejected. Output is always in UTC, with the suffix `Z`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,20 +11,20 @@ use chrono::{
 
 use quantity::parse_duration;
 
-/// A number with this many digits stands for seconds since 1970. There were no logs that many seconds ago.
+/// A number with at least this many digits is a Unix timestamp. As a duration in seconds, it would be over 30 years.
 const DIGITS_SINCE_1970: usize = 10;
 
 const DAY: &str = "%Y-%m-%d";
 const CLOCKS: [&str; 2] = ["%H:%M:%S%.f", "%H:%M"];
 
-/// A time as it was typed. Its meaning may depend on the current time, and on the user's time zone.
+/// A timestamp from the command line, which may be relative to the current time and the local time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Moment {
     At(SystemTime),
     Ago(Duration),
-    /// As the user's clocks show it.
+    /// A date and time in the local time zone.
     Local(NaiveDateTime),
-    /// As the user's clocks show it, this many days before today.
+    /// A local time of day, `days_ago` days before today.
     OnDay {
         days_ago: u64,
         clock: NaiveTime,
@@ -32,7 +32,7 @@ pub(crate) enum Moment {
 }
 
 impl Moment {
-    /// Returns the time that is meant if it is `now`.
+    /// Resolves the timestamp, with `now` as the current time.
     pub(crate) fn at(self, now: SystemTime) -> SystemTime {
         match self {
             Moment::At(time) => time,
@@ -46,29 +46,30 @@ impl Moment {
     }
 }
 
-/// Converts a local time. If the clocks showed it twice, the first one counts. If the clocks skipped it, the
-/// result is as much later, as in calendars.
+/// Converts a local time to UTC. If a daylight saving change makes it ambiguous, the earlier instant is used. If a
+/// change skipped it, it moves forward by the length of the gap, as in calendar programs.
 ///
-/// `chrono` is only asked for the offset at a known UTC time. In the other direction, it is wrong by an hour
-/// when clocks are set back.
+/// Only `chrono`'s lookup from UTC to the offset is used. Its lookup from local time is off by an hour when clocks are
+/// set back.
 fn of_local(time: NaiveDateTime) -> SystemTime {
     let utc = |offset: FixedOffset| time.checked_sub_offset(offset).unwrap_or(time);
     let offset_at = |time: NaiveDateTime| Local.offset_from_utc_datetime(&time).fix();
-    let beside = |days| offset_at(time.checked_add_signed(TimeDelta::days(days)).unwrap_or(time));
-    let (before, after) = (beside(-1), beside(1));
+    let offset_after_days = |days| offset_at(time.checked_add_signed(TimeDelta::days(days)).unwrap_or(time));
+    let before = offset_after_days(-1);
+    let after = offset_after_days(1);
     let offset = [before, after].into_iter().find(|offset| offset_at(utc(*offset)) == *offset);
-    // East of Greenwich, 1970 began earlier than in UTC.
+    // East of Greenwich, local times early on 1970-01-01 precede the Unix epoch, so clamp them.
     SystemTime::from(utc(offset.unwrap_or(before)).and_utc()).max(UNIX_EPOCH)
 }
 
-/// Parses a time in any of the forms that people type and `date` prints.
+/// Parses a timestamp or a duration ago, in the forms that users commonly type and that `date` prints.
 pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
     let text = text.trim();
     if let Some(seconds) = text.strip_prefix('@') {
         return parse_since_1970(seconds);
     }
-    let (whole, _) = text.split_once('.').unwrap_or((text, ""));
-    if whole.len() >= DIGITS_SINCE_1970 && whole.bytes().all(|byte| byte.is_ascii_digit()) {
+    let (integer, _) = text.split_once('.').unwrap_or((text, ""));
+    if integer.len() >= DIGITS_SINCE_1970 && integer.bytes().all(|byte| byte.is_ascii_digit()) {
         return parse_since_1970(text);
     }
     let midnight = |days_ago| Ok(Moment::OnDay { days_ago, clock: NaiveTime::MIN });
@@ -78,7 +79,7 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
         "yesterday" => return midnight(1),
         _ => {}
     }
-    // As seconds, these eight digits would be most of a year, so they are a date.
+    // Eight digits that form a valid `YYYYMMDD` are a date. As a duration in seconds, they would be most of a year.
     if text.len() == 8
         && let Ok(day) = NaiveDate::parse_from_str(text, "%Y%m%d")
         && day.year() >= 1970
@@ -100,18 +101,18 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
     if year < 1970 { Err(format!("{text:?} is before 1970")) } else { Ok(moment) }
 }
 
-/// Parses seconds since 1970, with or without a fraction.
+/// Parses a Unix timestamp in seconds, with an optional fraction.
 fn parse_since_1970(text: &str) -> Result<Moment, String> {
-    let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
+    let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_number(whole) || !is_number(part) || part.len() > 9 {
+    if !is_number(integer) || !is_number(fraction) || fraction.len() > 9 {
         return Err(format!("@{text} is no number of seconds since 1970, such as @1767225600"));
     }
-    let nanos = format!("{part:0<9}").parse().unwrap_or_default();
-    let seconds = whole.parse().ok().filter(|_| whole.len() <= DIGITS_SINCE_1970);
+    let nanos = format!("{fraction:0<9}").parse().unwrap_or_default();
+    let seconds = if integer.len() <= DIGITS_SINCE_1970 { integer.parse().ok() } else { None };
     let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::new(seconds, nanos)));
     time.map(Moment::At).ok_or_else(|| {
-        format!("{whole} is too large for seconds since 1970: write milliseconds after a point, as in @1767225600.250")
+        format!("{integer} is too large for seconds since 1970: write milliseconds after a point, as in @1767225600.250")
     })
 }
 
@@ -121,7 +122,7 @@ fn parse_clock(text: &str) -> Option<NaiveTime> {
     clock.filter(is_no_leap_second)
 }
 
-/// Parses a date with or without a time and a zone. Returns it with its year.
+/// Parses a date with an optional time and zone. Also returns its year.
 fn parse_date(text: &str) -> Option<(Moment, i32)> {
     let at = |time: DateTime<Utc>| (Moment::At(time.into()), time.year());
     if let Ok(time) = DateTime::parse_from_rfc2822(text) {
@@ -142,17 +143,16 @@ fn parse_date(text: &str) -> Option<(Moment, i32)> {
     is_no_leap_second(&time).then(|| (Moment::Local(time), time.year()))
 }
 
-/// Returns whether this is not a leap second. Records never have one, and neither does the system's clock.
+/// Returns `false` for a leap second, which neither record timestamps nor the system clock can represent.
 fn is_no_leap_second(time: &impl Timelike) -> bool {
     time.nanosecond() < 1_000_000_000
 }
 
-/// Shows a time as `2026-01-31T12:00:00.000001Z`.
+/// Formats a timestamp in RFC 3339, such as `2026-01-31T12:00:00.000001Z`.
 pub(crate) fn show_time(time: SystemTime) -> String {
     let micros = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
-    // A record may contain any time. If it is too late for a calendar, the last time that `chrono` has is
-    // shown.
+    // A record may contain any timestamp, so clamp it to the latest one that `chrono` can represent.
     time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Micros, true)
 }
 

@@ -1,7 +1,7 @@
-//! `loghold files`: prints the paths of the files that contain a range of blocks, for engines that read
-//! files.
+//! `loghold files`: prints the paths of the files that contain a block range, for query engines that read files
+//! directly.
 //!
-//! If blocks are missing, it prints the files that are there, and reports the rest by its exit code.
+//! If blocks are missing, it prints the available files and reports the gap in its exit code.
 
 use crate::args::FilesArguments;
 use crate::operations::context::Context;
@@ -14,5 +14,8 @@ pub(crate) fn run(context: &Context, arguments: &FilesArguments) -> Outcome<Exit
     print_lines(context.settings.format, &found.files, |file| {
         file.path.exact().into_os_string().into_encoded_bytes()
     })?;
-    found.incomplete.map_or(Ok(Exit::Done), Err)
+    match found.incomplete {
+        Some(error) => Err(error),
+        None => Ok(Exit::Done),
+    }
 }

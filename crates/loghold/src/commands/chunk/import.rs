@@ -1,4 +1,5 @@
-//! `loghold chunk import`: converts lists of chunks that others publish into descriptors, as JSON Lines.
+//! `loghold chunk import`: converts a third-party chunk list (a bucket listing, a manifest or an SQD network
+//! assignment) into descriptors, printed as JSON Lines.
 
 use std::path::Path;
 
@@ -22,37 +23,39 @@ use data_manager::dataset::Dataset;
 use data_manager::descriptor::Descriptor;
 use quantity::counted;
 
-/// The SHA-256 digest of a list.
+/// The SHA-256 digest of a chunk list, used to detect changes between polls.
 pub(crate) type Digest = [u8; 32];
 
-/// Receives the descriptors in the order of their source, until the first error.
+/// A callback that receives descriptors in source order. An error stops the import.
 pub(crate) type Taker<'a> = dyn FnMut(Descriptor) -> Outcome<()> + 'a;
 
 pub(crate) fn run(context: &Context, arguments: &ImportArguments) -> Outcome<Exit> {
     let mut out = Stream::new(OutputFormat::Jsonl);
     let imported =
         import(context, arguments, None, &mut |descriptor| out.write(|| descriptor, |_, _| Ok(())));
-    // Those before an error stay printed.
+    // Flush the descriptors that were printed, even if the import failed later.
     out.end()?;
-    imported.map(|_| Exit::Done)
+    imported?;
+    Ok(Exit::Done)
 }
 
-/// Reads a published list, and passes its descriptors to `take`. A caller that reads the list repeatedly
-/// passes the digest of the last time in `last`. While the list is the same, nothing is passed on, and the
-/// result is `false`.
+/// Reads a published chunk list, and passes its descriptors to `sink`.
+///
+/// A caller that polls the list passes `last_digest`, which this function updates. If the list is unchanged, `sink` is
+/// not called and the result is `false`.
 pub(crate) fn import(
     context: &Context,
     arguments: &ImportArguments,
-    mut last: Option<&mut Option<Digest>>,
-    take: &mut Taker<'_>,
+    mut last_digest: Option<&mut Option<Digest>>,
+    sink: &mut Taker<'_>,
 ) -> Outcome<bool> {
-    let mut place = Place::parse(arguments)?;
+    let mut location = Place::parse(arguments)?;
     let format = arguments.format;
-    match &place {
+    match &location {
         Place::Url(url)
             if format == ImportFormat::Sqd || (format == ImportFormat::Auto && is_listing(url)) =>
         {
-            import_listing(context, arguments, url)?.into_iter().try_for_each(take)?;
+            import_listing(context, arguments, url)?.into_iter().try_for_each(sink)?;
             return Ok(true);
         }
         Place::File(file) if format == ImportFormat::Sqd => {
@@ -60,42 +63,42 @@ pub(crate) fn import(
         }
         _ => {}
     }
-    let mut bytes = as_utf8(place.read(context)?);
+    let mut bytes = as_utf8(location.read(context)?);
     let digest: Digest = Sha256::digest(&bytes).into();
-    if last.as_deref().is_some_and(|last| *last == Some(digest)) {
+    if last_digest.as_deref().is_some_and(|last_digest| *last_digest == Some(digest)) {
         return Ok(false);
     }
     if format == ImportFormat::Auto
         && let Some(url) = named_assignment(&bytes)
     {
         context.notes.say(&format!("the network's state names {}", redacted(&url)));
-        place = Place::Url(url);
-        bytes = place.read(context)?;
+        location = Place::Url(url);
+        bytes = location.read(context)?;
     }
     match if format == ImportFormat::Auto { detect(&bytes) } else { format } {
         ImportFormat::Manifest => {
-            import_manifest(context, arguments, &place, &bytes)?.into_iter().try_for_each(take)?;
+            import_manifest(context, arguments, &location, &bytes)?.into_iter().try_for_each(sink)?;
         }
-        _ if last.is_some() && arguments.worker.is_none() => {
+        _ if last_digest.is_some() && arguments.worker.is_none() => {
             return Err(Failure::usage("an assignment is for many workers")
                 .hint("--worker PEERID says which one this is"));
         }
-        _ => import_assignment(context, arguments, &place, bytes, take)?,
+        _ => import_assignment(context, arguments, &location, bytes, sink)?,
     }
-    if let Some(last) = &mut last {
-        **last = Some(digest);
+    if let Some(last_digest) = &mut last_digest {
+        **last_digest = Some(digest);
     }
     Ok(true)
 }
 
-/// Where the source is.
+/// The location of a chunk list.
 enum Place {
     Url(Url),
-    /// A file of this machine, or `-` for stdin.
+    /// A local file, or `-` for stdin.
     File(String),
 }
 
-/// Returns whether everything below a URL is listed.
+/// Returns whether a URL names a directory or prefix to list, rather than a single object.
 fn is_listing(url: &Url) -> bool {
     url.path().ends_with('/')
 }
@@ -113,9 +116,9 @@ impl Place {
         if source == "-" || !is_directory(Path::new(source))? {
             return Ok(Place::File(source.clone()));
         }
-        let whole =
+        let absolute =
             std::path::absolute(source).map_err(|error| Failure::io(format!("finding {source}"), &error))?;
-        Url::from_directory_path(whole)
+        Url::from_directory_path(absolute)
             .map(Place::Url)
             .map_err(|()| Failure::usage(format!("{source} cannot be written as a URL")))
     }
@@ -131,7 +134,7 @@ impl Place {
         }
     }
 
-    /// Returns its name for messages.
+    /// Returns the location for use in messages, without credentials.
     fn shown(&self) -> String {
         match self {
             Place::File(file) => shown(Path::new(file)),
@@ -139,7 +142,7 @@ impl Place {
         }
     }
 
-    /// Returns the last part of its name.
+    /// Returns the last segment of the path.
     fn name(&self) -> Option<&str> {
         match self {
             Place::File(file) => Path::new(file).file_name()?.to_str(),
@@ -147,12 +150,12 @@ impl Place {
         }
     }
 
-    /// Returns the URL that relative names in it refer to.
+    /// Returns the base URL for the relative file names in a manifest.
     fn base(&self) -> Outcome<Url> {
         match self {
             Place::Url(url) => Ok(url.clone()),
             Place::File(file) => {
-                let path = std::path::absolute(file).ok().filter(|_| file != "-");
+                let path = if file == "-" { None } else { std::path::absolute(file).ok() };
                 path.and_then(|path| Url::from_file_path(path).ok()).ok_or_else(|| {
                     Failure::usage("the place of the manifest's files is not known")
                         .hint("give --base-url URL")
@@ -162,7 +165,7 @@ impl Place {
     }
 }
 
-/// Returns the chunks of a listing.
+/// Lists the objects below `url`, and derives chunk descriptors from their paths.
 fn import_listing(context: &Context, arguments: &ImportArguments, url: &Url) -> Outcome<Vec<Descriptor>> {
     let dataset = match &arguments.dataset {
         Some(dataset) => dataset.clone(),
@@ -202,47 +205,48 @@ fn import_listing(context: &Context, arguments: &ImportArguments, url: &Url) -> 
     Ok(listing.chunks)
 }
 
-/// Returns the chunks of a manifest.
+/// Parses a manifest into chunk descriptors.
 fn import_manifest(
     context: &Context,
     arguments: &ImportArguments,
-    place: &Place,
+    location: &Place,
     bytes: &[u8],
 ) -> Outcome<Vec<Descriptor>> {
     let base = match &arguments.base_url {
         Some(base) => with_slash(base.clone()),
-        None => place.base()?,
+        None => location.base()?,
     };
     let manifest = read_manifest(bytes, arguments.dataset.as_ref(), &base)
-        .map_err(|problem| wrong(&place.shown(), &problem))?;
+        .map_err(|problem| wrong(&location.shown(), &problem))?;
     if manifest.unchecked_digests > 0 {
         context.notes.say("the manifest's MD5 digests are not checked; its sizes are");
     }
     Ok(manifest.chunks)
 }
 
+/// Parses an SQD network assignment, and passes the chunks of the selected dataset and worker to `sink`.
 fn import_assignment(
     context: &Context,
     arguments: &ImportArguments,
-    place: &Place,
+    location: &Place,
     published: Vec<u8>,
-    take: &mut Taker<'_>,
+    sink: &mut Taker<'_>,
 ) -> Outcome<()> {
-    let shown = place.shown();
-    match place.name().and_then(|name| check_name(name, &published)) {
+    let shown = location.shown();
+    match location.name().and_then(|name| check_name(name, &published)) {
         Some(Err(problem)) => return Err(Failure::new(Exit::Corrupt, format!("{shown}: {problem}"))),
         Some(Ok(())) => context.notes.say("the assignment's digest is the one in its name"),
         None => {}
     }
     let bytes = unpack(published).map_err(|problem| wrong(&shown, &problem))?;
-    let not_read = |problem: String| {
+    let parse_error = |problem: String| {
         wrong(&shown, &problem)
             .hint("an SQD assignment is read in its first version, as FlatBuffer; JSON is a manifest")
     };
-    let assignment = Assignment::parse(&bytes).map_err(not_read)?;
+    let assignment = Assignment::parse(&bytes).map_err(parse_error)?;
     let mut selection = Selection { dataset: arguments.dataset.clone(), worker: None };
     if let Some(peer) = &arguments.worker {
-        let number = assignment.worker_number(peer).map_err(not_read)?;
+        let number = assignment.worker_number(peer).map_err(parse_error)?;
         selection.worker = Some(number.ok_or_else(|| {
             let workers = assignment.workers_len();
             Failure::new(
@@ -251,27 +255,30 @@ fn import_assignment(
             )
         })?);
     }
-    let (mut is_empty, mut refused) = (true, None);
-    let passed_over = assignment.each_chunk(&selection, |chunk| {
+    let mut is_empty = true;
+    let mut sink_error = None;
+    let skipped = assignment.each_chunk(&selection, |chunk| {
         is_empty = false;
-        refused = take(chunk).err();
-        refused.is_none()
+        sink_error = sink(chunk).err();
+        sink_error.is_none()
     });
-    if let Some((count, example)) = passed_over.map_err(not_read)? {
-        let what = "is not <top>/<first block>-<last block>-<hash>";
-        context.notes.say(&format!("left out: {}, as the id {what}: {example}", counted(count, "chunk")));
+    if let Some((count, example)) = skipped.map_err(parse_error)? {
+        let reason = "is not <top>/<first block>-<last block>-<hash>";
+        context.notes.say(&format!("left out: {}, as the id {reason}: {example}", counted(count, "chunk")));
     }
     if is_empty {
         const NAMES_MAX: usize = 8;
-        let names = assignment.dataset_names(NAMES_MAX).map_err(not_read)?.join(", ");
-        let nothing = Failure::new(Exit::NotFound, "the assignment has no such chunk");
-        return Err(nothing.hint(format!("its datasets begin with {names}")));
+        let names = assignment.dataset_names(NAMES_MAX).map_err(parse_error)?.join(", ");
+        let error = Failure::new(Exit::NotFound, "the assignment has no such chunk");
+        return Err(error.hint(format!("its datasets begin with {names}")));
     }
-    refused.map_or(Ok(()), Err)
+    match sink_error {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }
 
-/// Returns the URL of the current assignment, if this is the state of the SQD network. The state names the
-/// file that workers get.
+/// If `bytes` is the state document of the SQD network, returns the URL of the current assignment that it points to.
 fn named_assignment(bytes: &[u8]) -> Option<Url> {
     #[derive(Deserialize)]
     struct State {
@@ -285,8 +292,8 @@ fn named_assignment(bytes: &[u8]) -> Option<Url> {
     Url::parse(&state.assignment.fb_url_v1).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
-fn wrong(what: &str, problem: &str) -> Failure {
-    Failure::usage(format!("{what}: {problem}"))
+fn wrong(source: &str, problem: &str) -> Failure {
+    Failure::usage(format!("{source}: {problem}"))
 }
 
 fn with_slash(mut url: Url) -> Url {

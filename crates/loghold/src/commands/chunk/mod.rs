@@ -1,4 +1,4 @@
-//! `loghold chunk`: the commands of the hold.
+//! `loghold chunk`: the commands that manage the hold (the local chunk cache).
 
 mod files;
 pub(crate) mod get;
@@ -35,7 +35,10 @@ pub(crate) fn run(command: ChunkCommand, settings: Settings) -> Outcome<Exit> {
             })
         }
         ChunkCommand::Why(arguments) => why::run(&context, &arguments),
-        ChunkCommand::Wait(arguments) => context.access(Context::hold)?.ask(&arguments).map(|()| Exit::Done),
+        ChunkCommand::Wait(arguments) => {
+            context.access(Context::hold)?.ask(&arguments)?;
+            Ok(Exit::Done)
+        }
         ChunkCommand::Files(arguments) => files::run(&context, &arguments),
         ChunkCommand::Verify(arguments) => verify::run(&context, &arguments),
         ChunkCommand::Import(arguments) => import::run(&context, &arguments),

@@ -1,4 +1,4 @@
-//! Reads listings and single objects for an import, through the same sources as the hold.
+//! Reads listings and single objects for `loghold chunk import`, using the same data sources as chunk downloads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use crate::args::settings::Settings;
 use crate::process::exit::{Failure, Outcome};
 use crate::process::runtime::runtime;
 
-/// How often a request is tried.
+/// The maximum number of attempts per request.
 const TRIES_MAX: u32 = 4;
 
-/// How long to wait after the first failure. The wait doubles after each further one.
+/// The delay before the first retry. It doubles with each further retry.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a source may send nothing.
+/// The read timeout: how long a source may send nothing. It also caps the retry delay.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Lists everything below a URL.
@@ -32,7 +32,7 @@ pub(crate) fn fetch(settings: &Settings, url: &Url, bytes_max: usize) -> Outcome
     ask(settings, url, &async |source| fetch_once(source, url, bytes_max).await)
 }
 
-/// Repeats a request until it succeeds, or until another try cannot help.
+/// Runs a request, and retries transient errors with exponential backoff.
 fn ask<T>(
     settings: &Settings,
     url: &Url,
@@ -44,15 +44,16 @@ fn ask<T>(
         // from a descriptor.
         sources.register("file", Arc::new(FileSource));
         let source = sources.get(url)?;
-        let (mut tries, mut wait) = (1, FIRST_WAIT);
+        let mut attempts = 1;
+        let mut backoff = FIRST_WAIT;
         loop {
             match request(&*source).await {
-                Err(error) if tries < TRIES_MAX && may_pass(error.kind) => {
-                    tokio::time::sleep(error.retry_after.unwrap_or_default().clamp(wait, STALL_MAX)).await;
-                    wait *= 2;
-                    tries += 1;
+                Err(error) if attempts < TRIES_MAX && may_pass(error.kind) => {
+                    tokio::time::sleep(error.retry_after.unwrap_or_default().clamp(backoff, STALL_MAX)).await;
+                    backoff *= 2;
+                    attempts += 1;
                 }
-                answer => return Ok(answer?),
+                result => return Ok(result?),
             }
         }
     })
@@ -63,7 +64,8 @@ fn may_pass(kind: SourceErrorKind) -> bool {
 }
 
 async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Result<Vec<u8>, SourceError> {
-    let (shown, request) = (redacted(url), FetchRequest { url: url.clone(), range: None, validator: None });
+    let shown = redacted(url);
+    let request = FetchRequest { url: url.clone(), range: None, validator: None };
     let stalled =
         |_| SourceError::new(SourceErrorKind::Transient, format!("{shown}: no answer for {STALL_MAX:?}"));
     let response = tokio::time::timeout(STALL_MAX, source.fetch(request)).await.map_err(stalled)??;
@@ -87,6 +89,6 @@ async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Res
 /// Returns whether a local path is a directory. Fails if it does not exist.
 pub(crate) fn is_directory(path: &Path) -> Outcome<bool> {
     path.metadata()
-        .map(|found| found.is_dir())
+        .map(|metadata| metadata.is_dir())
         .map_err(|error| Failure::io(format!("looking at {}", path.display()), &error))
 }

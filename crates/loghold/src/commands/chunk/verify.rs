@@ -1,4 +1,4 @@
-//! `loghold chunk verify`: reads chunks back, and fetches damaged ones again.
+//! `loghold chunk verify`: verifies the local chunks, and downloads corrupt ones again.
 
 use crate::args::VerifyArguments;
 use crate::operations::context::Context;
@@ -17,11 +17,11 @@ pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> Outcome<Exi
         vec![damage.id.clone(), state.to_string(), damage.reason.clone(), error]
     })?;
     let not_healed = damages.iter().filter(|damage| !damage.is_healed).count();
-    let left = counted(not_healed, "damaged chunk");
+    let remaining = counted(not_healed, "damaged chunk");
     match stopped {
-        Some(exit) => Err(Failure::new(exit, format!("stopped before {left} could be healed"))),
+        Some(exit) => Err(Failure::new(exit, format!("stopped before {remaining} could be healed"))),
         _ if not_healed > 0 => {
-            let failure = Failure::new(Exit::Corrupt, format!("{left} could not be healed"));
+            let failure = Failure::new(Exit::Corrupt, format!("{remaining} could not be healed"));
             Err(failure.hint("damaged chunks are moved to .quarantine, and missing ones are shown again when they are back; or download them again with `loghold chunk get`"))
         }
         _ => Ok(Exit::Done),

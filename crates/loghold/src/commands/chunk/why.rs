@@ -1,4 +1,4 @@
-//! `loghold chunk why`: shows everything that is known of a block or a chunk.
+//! `loghold chunk why`: shows the detailed state of a chunk, selected by its id or by a block.
 
 use crate::args::WhyArguments;
 use crate::operations::context::Context;
@@ -11,7 +11,7 @@ use quantity::{show_bytes, show_duration};
 use std::time::Duration;
 
 pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> Outcome<Exit> {
-    // A wrong argument is reported before the hold is opened.
+    // Validate the arguments before opening the hold (the local chunk cache).
     Subject::parse(arguments)?;
     let reports = context.access(Context::look)?.ask(arguments)?;
     print_lines(context.settings.format, &reports, |report| paragraph(report).into_bytes())
@@ -25,8 +25,8 @@ fn paragraph(report: &ChunkReport) -> String {
     };
     let total = report.bytes_total.filter(|&total| total != report.bytes);
     let total = total.map_or_else(String::new, |total| format!(" of {}", show_bytes(total)));
-    let time = |ms| show_duration(Duration::from_millis(ms));
-    let pinned_for = time(report.pinned_for_ms.unwrap_or_default());
+    let show_millis = |ms| show_duration(Duration::from_millis(ms));
+    let pinned_for = show_millis(report.pinned_for_ms.unwrap_or_default());
     let lines = [
         ("chunk", Some(report.id.clone())),
         ("dataset", Some(report.dataset_name.as_ref().unwrap_or(&report.dataset_id).clone())),
@@ -35,7 +35,7 @@ fn paragraph(report: &ChunkReport) -> String {
         ("size", Some(format!("{}{total}", show_bytes(report.bytes)))),
         ("tries", (report.failed_tries > 0).then(|| format!("{} failed in a row", report.failed_tries))),
         ("error", report.last_error.clone()),
-        ("next try", report.next_try_ms.map(|next_try| format!("in {}", time(next_try)))),
+        ("next try", report.next_try_ms.map(|next_try| format!("in {}", show_millis(next_try)))),
         ("source", report.source.clone()),
         ("pins", (report.pins > 0).then(|| format!("{}, for {pinned_for}", report.pins))),
         ("leases", Some(report.leases.join(", ")).filter(|leases| !leases.is_empty())),

@@ -1,8 +1,8 @@
-//! `loghold fleet follow`: keeps the chunks that a published list names.
+//! `loghold fleet follow`: polls a published chunk list, and keeps the hold (the local chunk cache) in sync with it.
 
 use crate::args::fleet::FollowArguments;
 use crate::args::settings::Settings;
-use crate::commands::chunk::import::import;
+use crate::commands::chunk::import::{Digest, import};
 use crate::operations::assigning::Assigning;
 use crate::operations::context::Context;
 use crate::operations::operation::Access;
@@ -16,10 +16,10 @@ use serde::Serialize;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-/// How often the command checks which chunks have arrived.
+/// How often the download progress is polled.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How far the hold is. Its fields are an interface.
+/// The download progress. The JSON field names are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 struct Progress {
     chunks: usize,
@@ -29,45 +29,35 @@ struct Progress {
 pub(super) fn run(arguments: &FollowArguments, settings: &Settings) -> Outcome<Exit> {
     let context = Context::new(settings.clone());
     let access = context.access(Context::hold_or_new)?;
-    let ended = follow(arguments, &context, &access);
+    let result = follow(arguments, &context, &access);
     access.close();
-    ended
+    result
 }
 
 fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Outcome<Exit> {
-    let (tell, stopped) = sync_channel(1);
+    let (stop_sender, stopped) = sync_channel(1);
     let _stop = Stop::listen(move |exit| {
-        let _has_ended = tell.send(exit);
+        let _receiver_dropped = stop_sender.send(exit);
     })?;
     let mut out = Stream::new(context.settings.format);
-    let (mut last, mut chunks, mut told) = (None, None, None);
+    let mut last_digest = None;
+    let mut chunks = None;
+    let mut last_printed = None;
     let mut last_problem = LastProblem::default();
     let clock = Clock::system();
     let mut read_at: Option<Duration> = None;
     loop {
         if read_at.is_none_or(|at| clock.monotonic().saturating_sub(at) >= arguments.every) {
-            let mut descriptors = Vec::new();
-            let read = import(context, &arguments.import, Some(&mut last), &mut |descriptor| {
-                descriptors.push(descriptor);
-                Ok(())
-            });
-            let read = read.and_then(|is_new| {
-                if is_new {
-                    let count = descriptors.len();
-                    if count == 0 {
-                        return Err(Failure::new(Exit::NotFound, "no chunk is named"));
-                    }
-                    access.ask(&Assigning::All { descriptors, drain: arguments.drain })?;
+            let problem = match apply_list(arguments, context, access, &mut last_digest) {
+                Ok(None) => None,
+                Ok(Some(count)) => {
                     chunks = Some(count);
+                    None
                 }
-                Ok(())
-            });
-            let problem = match read {
-                Ok(()) => None,
                 Err(failure) if chunks.is_none() && failure.exit == Exit::Usage => return Err(failure),
                 Err(failure) => {
-                    // The same list is tried again.
-                    last = None;
+                    // Forget the digest, so that the next poll retries even if the list is unchanged.
+                    last_digest = None;
                     Some(format!("everything stays as it is: {}", failure.message))
                 }
             };
@@ -76,11 +66,13 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
         }
         let missing = access.ask(&Assigning::Missing)?;
         let progress = chunks.map(|chunks| Progress { chunks, chunks_missing: missing });
-        if let Some(progress) = progress.filter(|_| progress != told) {
+        if progress != last_printed
+            && let Some(progress) = progress
+        {
             let Progress { chunks, chunks_missing } = progress;
             let line = format!("{}, {chunks_missing} of them on their way", counted(chunks, "chunk"));
             out.print_line(&progress, &line)?;
-            told = Some(progress);
+            last_printed = Some(progress);
         }
         match stopped.recv_timeout(LOOK_EVERY.min(arguments.every)) {
             Err(RecvTimeoutError::Timeout) => {}
@@ -88,4 +80,28 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
             Err(RecvTimeoutError::Disconnected) => return Ok(Exit::Terminated),
         }
     }
+}
+
+/// Reads the chunk list and makes it the desired state of the hold. Returns the number of chunks, or `None` if the
+/// list is unchanged.
+fn apply_list(
+    arguments: &FollowArguments,
+    context: &Context,
+    access: &Access,
+    last_digest: &mut Option<Digest>,
+) -> Outcome<Option<usize>> {
+    let mut descriptors = Vec::new();
+    let is_new = import(context, &arguments.import, Some(last_digest), &mut |descriptor| {
+        descriptors.push(descriptor);
+        Ok(())
+    })?;
+    if !is_new {
+        return Ok(None);
+    }
+    let count = descriptors.len();
+    if count == 0 {
+        return Err(Failure::new(Exit::NotFound, "no chunk is named"));
+    }
+    access.ask(&Assigning::All { descriptors, drain: arguments.drain })?;
+    Ok(Some(count))
 }

@@ -1,4 +1,4 @@
-//! `loghold fleet join`: keeps the chunks that a fleet gives to this worker.
+//! `loghold fleet join`: runs a worker that keeps local copies of the chunks that its fleet assigns to it.
 
 use crate::args::fleet::JoinArguments;
 use crate::args::settings::Settings;

@@ -1,4 +1,4 @@
-//! `loghold fleet`: the commands for workers that share the chunks of a store.
+//! `loghold fleet`: the commands for a fleet, a group of workers among which the chunks of a store are distributed.
 
 pub(crate) mod follow;
 pub(crate) mod join;
@@ -27,7 +27,7 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> 
     }
 }
 
-/// Returns the objects by which the workers of a fleet meet.
+/// Opens the fleet's board: the objects in the store through which workers and planners coordinate.
 fn board_of(meeting: &Meeting, settings: &Settings) -> Outcome<Board> {
     Ok(Board::of(&store_of(meeting, settings)?))
 }

@@ -1,5 +1,5 @@
-//! `loghold fleet copies`, `drain` and `pause`: what operators ask of a fleet. It is kept in the store, for all
-//! planners.
+//! `loghold fleet copies`, `drain` and `pause`: operator commands. Their settings are written to the store, so that
+//! every planner sees them.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::process::stop_signal::Until;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_rows;
 
-/// How often the command checks whether the worker may be switched off.
+/// How often `drain --wait` checks whether the worker can be shut down.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// How many copies of some blocks are wanted. Its fields are an interface.
+/// The replication factor for a block range. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct WishReport {
     dataset: Option<String>,
@@ -51,18 +51,19 @@ pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) ->
     })
 }
 
-/// Asks something of a worker, or takes it back. Fails if it is asked of a worker that has never joined.
-fn want(board: &Board, what: Want, name: &str, is_wanted: bool) -> Outcome<()> {
+/// Sets or clears a drain or pause request for a worker. Setting one fails if the worker has never joined the fleet.
+fn want(board: &Board, request: Want, name: &str, is_wanted: bool) -> Outcome<()> {
     if is_wanted && board.beat_of(name)?.is_none() {
         let message = format!("no worker {name:?} has ever joined this fleet");
         return Err(Failure::new(Exit::NotFound, message).hint("`loghold fleet status` lists them"));
     }
-    Ok(board.want(what, name, is_wanted)?)
+    Ok(board.want(request, name, is_wanted)?)
 }
 
 pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> Outcome<Exit> {
     let DrainArguments { meeting, name, undo, wait } = arguments;
-    let (board, notes) = (board_of(meeting, settings)?, Notes::new(settings));
+    let board = board_of(meeting, settings)?;
+    let notes = Notes::new(settings);
     want(&board, Want::Leaving, name, !undo)?;
     if *wait {
         return wait_until_free(&board, name, &notes);
@@ -86,30 +87,30 @@ pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> Outcome<
     Ok(Exit::Done)
 }
 
-/// Waits until no plan needs the chunks of a worker.
+/// Waits until a draining worker has handed over all of its chunks.
 fn wait_until_free(board: &Board, name: &str, notes: &Notes) -> Outcome<Exit> {
     run_until_stopped(runtime()?, Until::default(), async {
-        let mut told = None;
+        let mut last_reported = None;
         loop {
-            let left = chunks_left(board, name)?;
-            if left == Some(0) {
+            let remaining = chunks_left(board, name)?;
+            if remaining == Some(0) {
                 notes.say(&format!("others have all that {name} had: it may be switched off"));
                 return Ok(Exit::Done);
             }
-            if told != Some(left) {
-                notes.say(&match left {
-                    Some(left) => format!("{left} chunks are not at others yet"),
+            if last_reported != Some(remaining) {
+                notes.say(&match remaining {
+                    Some(remaining) => format!("{remaining} chunks are not at others yet"),
                     None => "no planner has seen it yet".to_owned(),
                 });
-                told = Some(left);
+                last_reported = Some(remaining);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     })
 }
 
-/// Returns how many chunks a worker has to keep until others have them, or `None` if no planner knows yet
-/// that it leaves.
+/// Returns how many chunks a draining worker still has to hand over, or `None` if the latest plan does not reflect the
+/// drain request yet.
 fn chunks_left(board: &Board, name: &str) -> Outcome<Option<u64>> {
     let Some(plan) = board.newer_plan(0)? else { return Ok(None) };
     // A worker that was lost and then drained is no longer in the plan.

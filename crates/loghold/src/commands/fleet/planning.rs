@@ -1,4 +1,4 @@
-//! `loghold fleet run` and `loghold fleet place`: decide which worker holds which chunks.
+//! `loghold fleet run` and `loghold fleet place`: run the planner, which assigns chunks to workers.
 
 use chunk_store::Store;
 use fleet::{Board, Patience, Plan, Planner, Round, State};
@@ -16,35 +16,35 @@ use crate::process::stop_signal::Until;
 use crate::terminal::notes::{LastProblem, Notes};
 use crate::terminal::output::Stream;
 
-/// A plan in numbers. Its fields are an interface.
+/// A summary of a placement plan. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct PlanReport {
     plan: u64,
-    /// Whether this round has changed the plan.
+    /// Whether this planning round changed the plan.
     is_new: bool,
     workers: usize,
     workers_silent: usize,
     workers_lost: usize,
     chunks: u64,
-    /// Bytes that workers have to fetch because the plan has changed.
+    /// Bytes that workers have to download because the plan changed.
     bytes_to_fetch: u64,
-    /// Copies for which no worker has room.
+    /// Chunk replicas that could not be placed for lack of disk space.
     copies_short: u64,
-    /// Whether nothing is decided, because too many workers are silent.
+    /// Whether planning is suspended because too many workers have stopped sending heartbeats.
     is_frozen: bool,
 }
 
 impl PlanReport {
     fn new(round: &Round) -> PlanReport {
         let workers = round.plan.iter().flat_map(|plan| &plan.workers);
-        let of_state = |state| workers.clone().filter(|seat| seat.state == state).count();
+        let count_in_state = |state| workers.clone().filter(|seat| seat.state == state).count();
         let stores = round.plan.iter().flat_map(|plan: &Plan| &plan.stores);
         PlanReport {
             plan: round.plan.as_ref().map_or(0, |plan| plan.number),
             is_new: round.is_new,
             workers: workers.clone().count(),
-            workers_silent: of_state(State::Silent),
-            workers_lost: of_state(State::Lost),
+            workers_silent: count_in_state(State::Silent),
+            workers_lost: count_in_state(State::Lost),
             chunks: stores.map(|store| store.manifests).sum(),
             bytes_to_fetch: round.bytes_added,
             copies_short: round.copies_short,
@@ -71,25 +71,28 @@ impl PlanReport {
     }
 }
 
-fn planner(arguments: &PlanningArguments, patience: Patience, settings: &Settings) -> Outcome<Planner> {
-    let meeting = store_of(&arguments.meeting, settings)?;
-    let board = Board::of(&meeting);
-    let mut others: Vec<String> = arguments.store.iter().map(ToString::to_string).collect();
-    if others.is_empty() {
-        let known = board.newer_plan(0)?.into_iter().flat_map(|plan| plan.stores);
-        others = known.map(|store| store.url).filter(|url| url != meeting.url()).collect();
+fn planner(arguments: &PlanningArguments, timeouts: Patience, settings: &Settings) -> Outcome<Planner> {
+    let fleet_store = store_of(&arguments.meeting, settings)?;
+    let board = Board::of(&fleet_store);
+    let mut other_urls: Vec<String> = arguments.store.iter().map(ToString::to_string).collect();
+    if other_urls.is_empty()
+        && let Some(plan) = board.newer_plan(0)?
+    {
+        other_urls =
+            plan.stores.into_iter().map(|store| store.url).filter(|url| url != fleet_store.url()).collect();
     }
-    let others = others.iter().map(|url| settings.store(url));
-    let others = others.collect::<Result<Vec<Store>, _>>()?;
-    let stores: Vec<Store> = [meeting.clone()].into_iter().chain(others).collect();
-    let planner = Planner::new(board, &stores, arguments.copies.clone(), (patience, Clock::system()));
+    let mut stores: Vec<Store> = vec![fleet_store.clone()];
+    for url in &other_urls {
+        stores.push(settings.store(url)?);
+    }
+    let planner = Planner::new(board, &stores, arguments.copies.clone(), (timeouts, Clock::system()));
     Ok(planner.with_moves(arguments.moves_max.unwrap_or(u64::MAX)))
 }
 
 pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> Outcome<Exit> {
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     if !arguments.dry_run && !copies.is_empty() {
-        // They are stored, so that other planners use them too.
+        // Persist the replication rules, so that other planners use them too.
         board_of(meeting, settings)?.set_wishes(copies)?;
     }
     let planner = planner(&arguments.planning, Patience::default(), settings)?;
@@ -114,7 +117,7 @@ pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> Outcome<Ex
     Ok(if round.copies_short > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
-/// Takes a round. Also returns a store that is gone.
+/// Runs one planning round. Also returns the URL of a store whose manifests have disappeared, if there is one.
 fn look(planner: &mut Planner) -> Result<(Round, Option<String>), chunk_store::Error> {
     let round = planner.round()?;
     Ok((round, planner.lost_store()?))
@@ -128,16 +131,17 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit
     let notes = Notes::new(settings);
     let wishes = board_of(meeting, settings)?.wishes()?;
     if !copies.is_empty() && wishes.is_some_and(|wishes| wishes != *copies) {
-        let what = "--copies is not what the fleet goes by: `loghold fleet copies` shows and changes that";
-        notes.say(what);
+        let message = "--copies is not what the fleet goes by: `loghold fleet copies` shows and changes that";
+        notes.say(message);
     }
-    let patience = Patience { silent: arguments.silent_after, lost: arguments.lost_after };
-    let mut planner = planner(&arguments.planning, patience, settings)?.every(arguments.every);
-    let (mut out, mut last_problem) = (Stream::new(settings.format), LastProblem::default());
+    let timeouts = Patience { silent: arguments.silent_after, lost: arguments.lost_after };
+    let mut planner = planner(&arguments.planning, timeouts, settings)?.every(arguments.every);
+    let mut out = Stream::new(settings.format);
+    let mut last_problem = LastProblem::default();
     run_until_stopped(runtime()?, Until::default(), async {
         loop {
-            let round;
-            (round, planner) = in_thread("the planner", move || (look(&mut planner), planner)).await?;
+            let (round, returned) = in_thread("the planner", move || (look(&mut planner), planner)).await?;
+            planner = returned;
             let problem = match round {
                 Ok((round, lost)) => {
                     if round.is_new {

@@ -1,4 +1,4 @@
-//! `loghold fleet status`, `route` and `why`: show the last plan, and what the workers report.
+//! `loghold fleet status`, `route` and `why`: show the latest placement plan and the workers' heartbeats.
 
 use crate::args::fleet::{BlockArguments, Meeting};
 use crate::args::settings::Settings;
@@ -20,7 +20,7 @@ const HEADINGS: [&str; 11] =
 
 const CHUNK_HEADINGS: [&str; 6] = ["WORKER", "STATE", "ROLE", "HERE", "ADDRESS", "CARE"];
 
-/// The role of a worker for a chunk. Its fields are an interface.
+/// A worker's role for one chunk. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct RoleReport {
     name: String,
@@ -33,7 +33,7 @@ struct RoleReport {
     /// The chunk's directory in the store.
     path: String,
     conditions: Vec<String>,
-    /// Whether the worker gives no sign of life.
+    /// Whether the worker's heartbeat is overdue.
     is_silent: bool,
 }
 
@@ -41,17 +41,15 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> Outcome<Exit> {
     let fleet = report(&board_of(meeting, settings)?)?;
     print_rows(settings.format, &HEADINGS, &fleet.workers, |row| {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let [chunks, missing, plan] =
-            [row.chunks, row.chunks_missing, row.plan].map(|count| count.to_string());
         vec![
             row.name.clone(),
             row.state.to_owned(),
             show_duration(Duration::from_millis(row.last_sign_ms)),
-            chunks,
-            missing,
+            row.chunks.to_string(),
+            row.chunks_missing.to_string(),
             show_bytes(row.stored_bytes),
             row.free_bytes.map(show_bytes).unwrap_or_default(),
-            plan,
+            row.plan.to_string(),
             text(&row.rack),
             text(&row.address),
             row.conditions.join(" "),
@@ -63,8 +61,8 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> Outcome<Exit> {
     }
     if let Some(planner) = &fleet.planner {
         if planner.is_stopped {
-            let quiet = show_duration(Duration::from_millis(planner.last_look_ms));
-            notes.say(&format!("no planner has looked for {quiet}: run `loghold fleet run` somewhere"));
+            let idle_for = show_duration(Duration::from_millis(planner.last_look_ms));
+            notes.say(&format!("no planner has looked for {idle_for}: run `loghold fleet run` somewhere"));
         } else if planner.is_frozen {
             notes.say(
                 "so many workers are silent that nothing is decided until they are back; `loghold fleet drain` gives up those that will not come",
@@ -104,15 +102,22 @@ fn print_roles(settings: &Settings, rows: &[RoleReport]) -> Outcome<Exit> {
     print_rows(settings.format, &CHUNK_HEADINGS, rows, |row| {
         let here = if row.is_here { "yes" } else { "no" };
         let address = row.address.clone().unwrap_or_default();
-        let care = row.conditions.join(" ");
-        vec![row.name.clone(), row.state.to_owned(), row.role.to_owned(), here.to_owned(), address, care]
+        let conditions = row.conditions.join(" ");
+        vec![
+            row.name.clone(),
+            row.state.to_owned(),
+            row.role.to_owned(),
+            here.to_owned(),
+            address,
+            conditions,
+        ]
     })
 }
 
 fn roles(arguments: &BlockArguments, settings: &Settings) -> Outcome<Vec<RoleReport>> {
-    let known = known(board_of(&arguments.meeting, settings)?)?;
+    let view = known(board_of(&arguments.meeting, settings)?)?;
     let id = arguments.dataset.id;
-    for (place, store) in known.plan.stores.iter().enumerate() {
+    for (store_index, store) in view.plan.stores.iter().enumerate() {
         let mut chain = ManifestChain::of(&settings.store(&store.url)?);
         chain.refresh()?;
         let is_named = |name: &str| parse_hex_id(name).unwrap_or_else(|| dataset_id(name)) == id;
@@ -121,28 +126,29 @@ fn roles(arguments: &BlockArguments, settings: &Settings) -> Outcome<Vec<RoleRep
         }
         let chunk = chain.live_from(0, arguments.block);
         let Some(chunk) = chunk.filter(|chunk| chunk.first_block <= arguments.block) else { continue };
-        let shares = known.board.shares(&known.plan)?;
+        let shares = view.board.shares(&view.plan)?;
         let role = |(seat, share): (&Seat, &Arc<Share>)| {
-            let has =
-                |lists: &[fleet::Ranges]| lists.get(place).is_some_and(|list| list.contains(chunk.sequence));
-            let sign = known.signs.get(&seat.name);
-            let holds = sign.and_then(|sign| sign.beat.holds.get(&store.url));
+            let has = |lists: &[fleet::Ranges]| {
+                lists.get(store_index).is_some_and(|list| list.contains(chunk.sequence))
+            };
+            let heartbeat = view.signs.get(&seat.name);
+            let holds = heartbeat.and_then(|heartbeat| heartbeat.beat.holds.get(&store.url));
             RoleReport {
                 name: seat.name.clone(),
-                state: sign.map_or("lost", |sign| known.state(sign, Some(seat))),
+                state: heartbeat.map_or("lost", |heartbeat| view.state(heartbeat, Some(seat))),
                 role: match (has(&share.keeps), has(&share.hands_over)) {
                     (true, _) => "keeps",
                     (_, true) => "hands over",
                     _ => "none",
                 },
                 is_here: holds.is_some_and(|holds| holds.contains(chunk.sequence)),
-                is_silent: sign.is_none_or(|sign| known.is_silent(sign)),
-                address: sign.and_then(|sign| sign.beat.address.clone()),
+                is_silent: heartbeat.is_none_or(|heartbeat| view.is_silent(heartbeat)),
+                address: heartbeat.and_then(|heartbeat| heartbeat.beat.address.clone()),
                 path: format!("{}/{}", store.url, chunk.path),
-                conditions: sign.map(|sign| known.conditions(&sign.beat)).unwrap_or_default(),
+                conditions: heartbeat.map(|heartbeat| view.conditions(&heartbeat.beat)).unwrap_or_default(),
             }
         };
-        return Ok(known.plan.workers.iter().zip(&shares).map(role).collect());
+        return Ok(view.plan.workers.iter().zip(&shares).map(role).collect());
     }
     let message =
         format!("block {} of {} is in no chunk of this fleet", arguments.block, arguments.dataset.text());

@@ -1,7 +1,7 @@
-//! `loghold log append`: appends records from stdin or files, and prints each id once the record is as
-//! durable as requested. It continues to read while earlier records are being synced.
+//! `loghold log append`: appends records from stdin or files, and prints each id once the record is as durable as
+//! requested. Appends are pipelined: input is read while earlier records are being synced.
 //!
-//! It may be killed at any moment. Every printed id is kept.
+//! The command can be killed at any time without losing a record whose id it has printed.
 
 use std::io::{self, IsTerminal};
 use std::ops::Range;
@@ -22,16 +22,16 @@ use crate::process::stop::Stop;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::Stream;
 
-/// How many appended records may wait for their ids to be printed. The log itself limits their bytes.
+/// The maximum number of appends in flight, whose ids are not printed yet. The log itself limits their total size.
 const TICKETS_MAX: usize = 1 << 16;
 
-/// What the printing thread receives, in order.
+/// A message to the thread that prints the ids. Events arrive in input order.
 enum Event {
-    /// A record of this many bytes was handed to the log.
+    /// A record of this many bytes was submitted to the log.
     Appended(Ticket, usize),
-    /// The bytes after the last line feed, which are not appended yet, and the id of the record before them.
+    /// The final line of the input, which has no line feed and is not appended yet, and the id of the previous record.
     Rest(Vec<u8>, Option<TransId>),
-    /// The input has ended or could not be read, or a signal came.
+    /// The input ended or failed, or a signal arrived.
     Ended(Outcome<Exit>),
 }
 
@@ -42,45 +42,49 @@ pub(crate) fn run(context: &Context, arguments: AppendArguments) -> Outcome<Exit
     }
     let scheduling = context.schedule(arguments.scheduling);
     let log = context.writer(&Options { level: arguments.durability.into(), scheduling, ..options })?;
-    let _keeps_small = keep_small(&log, arguments.keep.clone(), context.notes.clone())?;
+    let _retention = keep_small(&log, arguments.keep.clone(), context.notes.clone())?;
     let (sender, events) = sync_channel(TICKETS_MAX);
     let on_stop = sender.clone();
-    // If the channel is full, the signal waits behind the events in it.
+    // If the channel is full, the signal is queued behind the pending events.
     let stop = Stop::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
-    let (to, notes, type_no) = (log.clone(), context.notes.clone(), TypeNo(arguments.type_no));
-    // Records that arrive during a sync go into the next one.
+    let writer = log.clone();
+    let notes = context.notes.clone();
+    let type_no = TypeNo(arguments.type_no);
+    // Group commit: records that are read during an fsync are committed by the next one.
     start_thread("input", move || {
         scheduling.apply_here();
-        let mut before = None;
-        let read = each_record(&arguments, &notes, |bytes, is_whole| {
-            if !is_whole {
-                return Ok(sender.send(Event::Rest(bytes.to_vec(), before)).is_ok());
+        let mut previous = None;
+        let read = each_record(&arguments, &notes, |bytes, is_terminated| {
+            if !is_terminated {
+                return Ok(sender.send(Event::Rest(bytes.to_vec(), previous)).is_ok());
             }
-            let ticket = to.append_batch_async(&behind(before, type_no, bytes))?;
-            before = ticket.id();
+            let ticket = writer.append_batch_async(&behind(previous, type_no, bytes))?;
+            previous = ticket.id();
             // If the receiver is gone, the command is over.
             Ok(sender.send(Event::Appended(ticket, bytes.len())).is_ok())
         });
         drop(sender.send(Event::Ended(read.map(|()| Exit::Done))));
     })?;
     let mut printer = Printer::new(context.format, &context.notes);
-    // ^C usually also ends the program that writes to stdin, in the middle of a line. Such a partial line is
-    // not a record. The signal was sent before stdin was closed, so it is known here: the system interrupts
-    // this thread, and not the one that reads.
-    let take_rest = |bytes: &[u8], before| match stop.exit_by_now() {
+    // Ctrl-C usually also kills the program that writes to stdin, in the middle of a line, and that partial line must
+    // not become a record. The signal is sent before stdin closes, and the kernel delivers it to this thread rather
+    // than to the reading thread. So the check is reliable only here.
+    let append_unterminated = |bytes: &[u8], previous| match stop.exit_by_now() {
         Some(exit) => Ok(Err(exit)),
-        None => log.append_batch_async(&behind(before, type_no, bytes)).map(Ok).map_err(Failure::from),
+        None => log.append_batch_async(&behind(previous, type_no, bytes)).map(Ok).map_err(Failure::from),
     };
-    let ended = printer.print(&events, take_rest);
+    let result = printer.print(&events, append_unterminated);
     let finished = printer.finish();
-    // Closing the log also waits for the appends that nobody waited for. The reading thread may still wait
-    // for stdin, but can append nothing more.
+    // Closing the log waits for all appends in flight. The reading thread may still be blocked on stdin, but it can no
+    // longer append.
     let closed = log.close().map_err(Failure::from);
-    ended.and_then(|exit| finished.and(closed).map(|()| exit)).map_err(go_on_behind)
+    let exit = result.map_err(go_on_behind)?;
+    finished.and(closed).map_err(go_on_behind)?;
+    Ok(exit)
 }
 
-/// Adds a hint. Some records may be in the log although their ids were not printed, so it would be wrong to
-/// run the same command again.
+/// Adds a hint to a disk-full error: records may be in the log although their ids were not printed, so rerunning the
+/// same command could duplicate them.
 fn go_on_behind(failure: Failure) -> Failure {
     match failure.exit {
         Exit::DiskFull => failure.hint(
@@ -90,11 +94,11 @@ fn go_on_behind(failure: Failure) -> Failure {
     }
 }
 
-/// Returns a batch that is appended only directly after the previous record. If the disk is full for a
-/// moment, later records must not take the place of one that found no room.
-fn behind(before: Option<TransId>, type_no: TypeNo, bytes: &[u8]) -> Batch<'_> {
+/// Returns a conditional append that succeeds only directly after the record `previous`. If one append fails because
+/// the disk is briefly full, the appends pipelined after it then fail too, instead of leaving a gap in the input.
+fn behind(previous: Option<TransId>, type_no: TypeNo, bytes: &[u8]) -> Batch<'_> {
     let batch = Batch::new().push(type_no, bytes);
-    if before.is_some() { batch.expect_last(before) } else { batch }
+    if previous.is_some() { batch.expect_last(previous) } else { batch }
 }
 
 /// Prints the ids of appended records.
@@ -111,7 +115,7 @@ struct Appended {
 
 impl Printer {
     pub(super) fn new(format: OutputFormat, notes: &Notes) -> Printer {
-        // On a terminal the ids themselves are the progress.
+        // On a terminal, the printed ids already show the progress.
         let meter = (!io::stdout().is_terminal()).then(|| Meter::new(notes, "appended"));
         Printer { out: Stream::new(format), meter, bytes: 0 }
     }
@@ -119,21 +123,23 @@ impl Printer {
     fn print(
         &mut self,
         events: &Receiver<Event>,
-        take_rest: impl Fn(&[u8], Option<TransId>) -> Outcome<Result<Ticket, Exit>>,
+        append_unterminated: impl Fn(&[u8], Option<TransId>) -> Outcome<Result<Ticket, Exit>>,
     ) -> Outcome<Exit> {
         loop {
-            let event = events.try_recv().or_else(|_| {
+            let event = if let Ok(event) = events.try_recv() {
+                event
+            } else {
                 self.flush()?;
-                let gone = "the thread that reads the input has ended";
-                events.recv().map_err(|_| Failure::new(Exit::Error, gone))
-            });
-            let (ticket, bytes) = match event? {
+                let message = "the thread that reads the input has ended";
+                events.recv().map_err(|_| Failure::new(Exit::Error, message))?
+            };
+            let (ticket, bytes) = match event {
                 Event::Appended(ticket, bytes) => (ticket, bytes),
-                Event::Rest(rest, before) => match take_rest(&rest, before)? {
+                Event::Rest(rest, previous) => match append_unterminated(&rest, previous)? {
                     Ok(ticket) => (ticket, rest.len()),
                     Err(exit) => return Ok(exit),
                 },
-                Event::Ended(ended) => return ended,
+                Event::Ended(result) => return result,
             };
             if !ticket.is_done() {
                 self.flush()?;
@@ -165,7 +171,7 @@ impl Printer {
         self.out.end().map_err(|failure| self.unprinted(failure))
     }
 
-    /// Adds to the reason why ids could not be printed that their records are in the log all the same.
+    /// Extends an output error to say that records were appended even though their ids were not printed.
     fn unprinted(&self, failure: Failure) -> Failure {
         if self.out.count == 0 {
             return failure;

@@ -1,5 +1,5 @@
-//! `loghold log append` while `loghold serve` writes the log. Records that were read while the previous
-//! request was answered go into the next one.
+//! `loghold log append` for a log that a running server has open for writing. Records are sent to the server, and those
+//! that are read while a request is in flight are batched into the next request.
 
 use std::mem::take;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -19,10 +19,10 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::start_thread;
 use crate::process::stop::Stop;
 
-/// When this many bytes wait, no more input is read.
+/// Backpressure limit: reading pauses while this many bytes are buffered.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
-/// Input that was read and not sent yet.
+/// The buffer between the thread that reads the input and the thread that sends it.
 #[derive(Default)]
 struct Inbox {
     waiting: Mutex<Waiting>,
@@ -31,51 +31,63 @@ struct Inbox {
 
 #[derive(Default)]
 struct Waiting {
-    /// Records, each after its length.
+    /// Length-prefixed records.
     frames: Vec<u8>,
-    /// The last record, if the input has ended within its line.
+    /// The last record, length-prefixed, if the input ended without a line feed.
     rest: Vec<u8>,
     /// Set when the input has ended or a signal has arrived.
     ended: Option<Outcome<Exit>>,
 }
 
+/// The next item that the sending thread takes from the buffer.
+enum NextInput {
+    /// Complete length-prefixed records.
+    Records(Vec<u8>),
+    /// A final line without a line feed, as one length-prefixed record.
+    UnterminatedLine(Vec<u8>),
+    /// The input has ended with this result, and the buffer is empty.
+    End(Outcome<Exit>),
+}
+
 impl Inbox {
-    fn wait_while(&self, is_early: impl FnMut(&mut Waiting) -> bool) -> MutexGuard<'_, Waiting> {
-        let waiting = locked(&self.waiting);
-        self.changed.wait_while(waiting, is_early).unwrap_or_else(PoisonError::into_inner)
+    fn wait_while(&self, condition: impl FnMut(&mut Waiting) -> bool) -> MutexGuard<'_, Waiting> {
+        let state = locked(&self.waiting);
+        self.changed.wait_while(state, condition).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a record, as soon as there is room for it. Returns whether more records are wanted.
-    fn put(&self, bytes: &[u8], is_whole: bool) -> Outcome<bool> {
+    /// Adds a record, blocking while the buffer is full. Returns `false` if the input has been closed.
+    fn put(&self, bytes: &[u8], is_terminated: bool) -> Outcome<bool> {
         let len =
             u32::try_from(bytes.len()).map_err(|_| Failure::usage("a record is longer than a log takes"))?;
-        let mut waiting =
-            self.wait_while(|waiting| waiting.ended.is_none() && waiting.frames.len() >= WAITING_BYTES_MAX);
-        if waiting.ended.is_some() {
+        let mut state =
+            self.wait_while(|state| state.ended.is_none() && state.frames.len() >= WAITING_BYTES_MAX);
+        if state.ended.is_some() {
             return Ok(false);
         }
-        let Waiting { frames, rest, .. } = &mut *waiting;
-        let to = if is_whole { frames } else { rest };
-        to.extend(len.to_le_bytes());
-        to.extend(bytes);
+        let Waiting { frames, rest, .. } = &mut *state;
+        let buffer = if is_terminated { frames } else { rest };
+        buffer.extend(len.to_le_bytes());
+        buffer.extend(bytes);
         self.changed.notify_all();
         Ok(true)
     }
 
-    /// Ends the input. Only the first end counts.
-    fn end(&self, ended: Outcome<Exit>) {
-        self.wait_while(|_| false).ended.get_or_insert(ended);
+    /// Closes the input. If it is closed more than once, the first result wins.
+    fn end(&self, result: Outcome<Exit>) {
+        self.wait_while(|_| false).ended.get_or_insert(result);
         self.changed.notify_all();
     }
 
-    /// Returns the records that wait and whether they are whole, or how the input has ended.
-    fn next(&self) -> Result<(Vec<u8>, bool), Outcome<Exit>> {
-        let mut waiting = self.wait_while(|waiting| waiting.frames.is_empty() && waiting.ended.is_none());
+    /// Blocks until there are buffered records or the input has ended.
+    fn next(&self) -> NextInput {
+        let mut state = self.wait_while(|state| state.frames.is_empty() && state.ended.is_none());
         self.changed.notify_all();
-        match &waiting.ended {
-            Some(ended) if waiting.frames.is_empty() && waiting.rest.is_empty() => Err(ended.clone()),
-            _ if waiting.frames.is_empty() => Ok((take(&mut waiting.rest), false)),
-            _ => Ok((take(&mut waiting.frames), true)),
+        match &state.ended {
+            Some(result) if state.frames.is_empty() && state.rest.is_empty() => {
+                NextInput::End(result.clone())
+            }
+            _ if state.frames.is_empty() => NextInput::UnterminatedLine(take(&mut state.rest)),
+            _ => NextInput::Records(take(&mut state.frames)),
         }
     }
 }
@@ -89,49 +101,54 @@ pub(super) fn run(context: &Context, served: &ServedLog, arguments: AppendArgume
     let durability = arguments.durability.to_possible_value();
     let durability = durability.as_ref().map(PossibleValue::get_name).unwrap_or_default();
     let query = format!("type={}&durability={durability}", arguments.type_no);
-    let inbox = Arc::new(Inbox::default());
-    let (read_to, on_stop) = (Arc::clone(&inbox), Arc::clone(&inbox));
+    let buffer = Arc::new(Inbox::default());
+    let reader_buffer = Arc::clone(&buffer);
+    let on_stop = Arc::clone(&buffer);
     let stop = Stop::listen(move |exit| on_stop.end(Ok(exit)))?;
     let notes = context.notes.clone();
     start_thread("input", move || {
-        let read = each_record(&arguments, &notes, |bytes, is_whole| read_to.put(bytes, is_whole));
-        read_to.end(read.map(|()| Exit::Done));
+        let read =
+            each_record(&arguments, &notes, |bytes, is_terminated| reader_buffer.put(bytes, is_terminated));
+        reader_buffer.end(read.map(|()| Exit::Done));
     })?;
     let mut printer = Printer::new(context.format, &context.notes);
-    let begun = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    let mut sent = 0_u64;
+    let started_at = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    let mut requests = 0_u64;
     let mut append = |frames: Vec<u8>| {
-        sent += 1;
-        let (bytes, frames) = (frames.len(), Bytes::from(frames));
-        let key = format!("{}-{begun}-{sent}", std::process::id());
+        requests += 1;
+        let bytes = frames.len();
+        let frames = Bytes::from(frames);
+        let key = format!("{}-{started_at}-{requests}", std::process::id());
         let appended = served.append(&query, &key, &frames)?;
         let first = appended.first.unwrap_or_default();
         printer.print_ids(first..first + appended.records, bytes)?;
         printer.flush()
     };
-    let ended = loop {
-        let (frames, is_whole) = match inbox.next() {
-            Ok(next) => next,
-            Err(ended) => break ended,
+    let result = loop {
+        let frames = match buffer.next() {
+            NextInput::Records(frames) => frames,
+            // After Ctrl-C, an unterminated last line is probably truncated, so it is discarded.
+            NextInput::UnterminatedLine(frame) => match stop.exit_by_now() {
+                Some(exit) => break Ok(exit),
+                None => frame,
+            },
+            NextInput::End(result) => break result,
         };
-        // As when this process writes the log itself: ^C has usually cut this line off.
-        let stopped = if is_whole { None } else { stop.exit_by_now() };
-        if let Some(exit) = stopped {
-            break Ok(exit);
-        }
         if let Err(failure) = append(frames) {
             break Err(failure);
         }
     };
     let finished = printer.finish();
-    ended.and_then(|exit| finished.map(|()| exit))
+    let exit = result?;
+    finished?;
+    Ok(exit)
 }
 
-/// Fails if parameters are given that are not those of the existing log.
+/// Fails if the command line gives log parameters that differ from those of the existing log.
 fn expect_parameters(context: &Context, arguments: &AppendArguments) -> Outcome<()> {
-    let own = context.reader()?.parameters();
+    let existing = context.reader()?.parameters();
     match arguments.parameters.given() {
-        Some(given) if given != own => Err(Failure::usage("the log is there, with other parameters")
+        Some(given) if given != existing => Err(Failure::usage("the log is there, with other parameters")
             .hint("leave them out: they never change")),
         _ => Ok(()),
     }

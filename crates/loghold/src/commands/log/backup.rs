@@ -1,5 +1,5 @@
-//! `loghold log backup`: copies a log as it is now, also while it is being written. The copy is read back
-//! before it counts as a backup.
+//! `loghold log backup`: makes a point-in-time copy of a log, even while it is being written, and verifies the copy by
+//! reading it back.
 //!
 //! The target directory must be empty.
 
@@ -14,7 +14,7 @@ use crate::reports::path::PathReport;
 use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
 
-/// What was copied.
+/// A summary of the backup.
 #[derive(Debug, Serialize)]
 struct BackupReport {
     #[serde(flatten)]
@@ -29,15 +29,16 @@ struct BackupReport {
 pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
     let reader = context.reader()?;
     let meter = Meter::new(&context.notes, "copying");
-    // A directory that the backup creates is private. One that is not empty is rejected below, and stays as it is.
+    // Give an existing empty directory the log's permissions. A directory that the backup creates is already private,
+    // and a non-empty one is rejected below and must stay untouched.
     let entries = host::Disk::open_existing(to).and_then(|disk| disk.list(Path::new("")));
     if entries.is_ok_and(|entries| entries.iter().all(|entry| entry.name == "lost+found"))
         && let Err(error) = host::restrict_like(to, context.dir()?)
     {
         context.notes.say(&format!("{} cannot get the permissions of the log: {error}", to.display()));
     }
-    let place = to.to_owned();
-    let copied = while_working(meter, || 0, move || reader.backup(place))?;
+    let target = to.to_owned();
+    let copied = while_working(meter, || 0, move || reader.backup(target))?;
     let copied = copied.map_err(|error| of_backup(error, to))?;
     let ids = copied.findings.ids;
     let report = BackupReport {
@@ -66,8 +67,7 @@ pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
         .hint("run `loghold log check` on both; older backups may be whole"))
 }
 
-/// Returns why there is no copy. The files that were already copied are not a log yet, because the parameters
-/// are written last.
+/// Converts a backup error. A partial copy is never a valid log, because the log's parameters are written last.
 fn of_backup(error: rtrans::Error, to: &Path) -> Failure {
     match error {
         rtrans::Error::Exists { path } => Failure::usage(format!("{} is not empty", path.display()))

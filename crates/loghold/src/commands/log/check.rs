@@ -1,4 +1,4 @@
-//! `loghold log check`: reads a whole log, and reports everything that is not as it was written.
+//! `loghold log check`: reads a whole log, and reports all corruption and inconsistencies.
 
 use rtrans::{CheckProgress, Finding, FindingKind, Findings, Severity, check_watched};
 use serde::Serialize;
@@ -9,15 +9,15 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::print_rows;
 use quantity::{counted, show_bytes};
 
-/// A finding as it is printed.
+/// A finding of the check, in its output format.
 #[derive(Debug, Serialize)]
 struct FindingReport {
     severity: &'static str,
     kind: &'static str,
-    /// Relative to the log's directory, so it is always valid text.
+    /// The path relative to the log's directory, and therefore always valid UTF-8.
     path: String,
     offset: Option<u64>,
-    /// The first and the last record that are affected.
+    /// The first and the last affected record id.
     first: Option<u64>,
     last: Option<u64>,
     what: String,
@@ -69,13 +69,14 @@ pub(crate) fn run(context: &Context, rate: Option<u64>) -> Outcome<Exit> {
     }
 }
 
-/// Says what was read.
+/// Prints a note with the number of records, files and bytes that were verified.
 pub(crate) fn say(context: &Context, findings: &Findings) {
     if findings.files == 0 && !findings.list.is_empty() {
         return;
     }
     let ids = findings.ids.map_or_else(String::new, |(first, last)| format!(", ids {first} to {last}"));
-    let (records, bytes) = (counted(findings.records, "record"), show_bytes(findings.bytes));
+    let records = counted(findings.records, "record");
+    let bytes = show_bytes(findings.bytes);
     let files = counted(findings.files, "file");
     let are = if findings.records == 1 { "is as it was" } else { "are as they were" };
     context.notes.say(&format!("{records} in {files} ({bytes}) {are} written{ids}"));
@@ -83,15 +84,16 @@ pub(crate) fn say(context: &Context, findings: &Findings) {
 
 fn damaged(findings: &Findings) -> Failure {
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
-    let places: Vec<&Finding> = findings.list.iter().filter(is_damage).collect();
-    if places.iter().any(|finding| finding.kind == FindingKind::Metadata) {
+    let damage: Vec<&Finding> = findings.list.iter().filter(is_damage).collect();
+    if damage.iter().any(|finding| finding.kind == FindingKind::Metadata) {
         let message = "the log's parameters are damaged, and without them nothing can be read";
         return Failure::new(Exit::Corrupt, message)
             .hint("`loghold log repair` can often find out what they were");
     }
-    let ids = places.iter().filter_map(|finding| finding.at.ids);
+    let ids = damage.iter().filter_map(|finding| finding.at.ids);
     let lost = ids.map(|(first, last)| last.get().saturating_sub(first.get()).saturating_add(1)).sum::<u64>();
-    let (places, records) = (counted(places.len(), "damaged place"), counted(lost, "record"));
+    let places = counted(damage.len(), "damaged place");
+    let records = counted(lost, "record");
     Failure::new(Exit::Corrupt, format!("{places}, {records} cannot be read"))
         .hint("restore the log from a backup, or see what `loghold log repair` would do")
 }

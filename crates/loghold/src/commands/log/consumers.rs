@@ -1,4 +1,4 @@
-//! `loghold log consumers`, its `rm`, and `loghold log commit`: how far each consumer has got.
+//! `loghold log consumers`, `consumers rm` and `loghold log commit`: list, remove and reposition consumers.
 
 use rtrans::{ConsumerStatus, TransId};
 
@@ -20,7 +20,7 @@ pub(crate) fn run(context: &Context, command: Option<ConsumersCommand>) -> Outco
             );
             return Err(Failure::new(Exit::NotFound, format!("there is no consumer {name}")).hint(hint));
         }
-        // It is printed for the last time. With its position, `commit` can restore it.
+        // Print the removed consumer with its position, so that `loghold log commit` can restore it.
         consumers.retain(|consumer| consumer.name == name);
     }
     print(context, &consumers)
@@ -30,7 +30,7 @@ pub(crate) fn run(context: &Context, command: Option<ConsumersCommand>) -> Outco
 pub(crate) fn commit(context: &Context, name: &str, id: u64) -> Outcome<Exit> {
     let reader = context.reader()?;
     let mut consumer = reader.consumer(name).map_err(|error| of_consumer(name, error))?;
-    // A new name may be a typing error.
+    // A new consumer name may be a typo, so fetch the existing names for a suggestion.
     let others = if consumer.is_new() { Some(reader.consumers()?) } else { None };
     consumer.reset(TransId::new(id)).map_err(|error| match error {
         rtrans::Error::BeyondEnd { .. } => {
@@ -39,18 +39,18 @@ pub(crate) fn commit(context: &Context, name: &str, id: u64) -> Outcome<Exit> {
         other => of_consumer(name, other),
     })?;
     if let Some(others) = others {
-        let meant = near(name, &others).map_or_else(String::new, |name| format!("; did you mean {name}?"));
-        context.notes.say(&format!("{name} is a new consumer{meant}"));
+        let suggestion =
+            near(name, &others).map_or_else(String::new, |name| format!("; did you mean {name}?"));
+        context.notes.say(&format!("{name} is a new consumer{suggestion}"));
     }
-    // Records that were trimmed do not wait for it.
-    let lag = reader
-        .next_id()
-        .get()
-        .saturating_sub(TransId::after(consumer.position()).max(reader.first_id()).get());
+    // Trimmed records do not count towards the lag.
+    let next_id = reader.next_id();
+    let first_unread = TransId::after(consumer.position()).max(reader.first_id());
+    let lag = next_id.get().saturating_sub(first_unread.get());
     print(context, &[ConsumerStatus { name: name.to_owned(), position: consumer.position(), lag }])
 }
 
-/// Returns the name of a consumer that is similar to another name.
+/// Returns the consumer name that is most similar to `name`, for a "did you mean" hint.
 fn near<'a>(name: &str, consumers: &'a [ConsumerStatus]) -> Option<&'a str> {
     let names: Vec<&str> = consumers.iter().map(|consumer| consumer.name.as_str()).collect();
     nearest(name, &names)

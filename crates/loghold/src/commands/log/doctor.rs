@@ -1,5 +1,4 @@
-//! `loghold log doctor`: measures what a durable append costs in a directory, and checks whether its disk can
-//! be trusted.
+//! `loghold log doctor`: measures the fsync latency in a directory, and warns if its disk may not be durable.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::reports::path::PathReport;
 use crate::terminal::output::print_object;
 
-/// What was measured, in microseconds.
+/// The measured latencies, in microseconds.
 #[derive(Debug, Serialize)]
 struct DoctorReport {
     #[serde(flatten)]
@@ -49,14 +48,14 @@ pub(crate) fn run(context: &Context, dir: Option<&Path>) -> Outcome<Exit> {
         large_p50_us: measured.large.p50.as_micros(),
         warnings: measured.warnings.clone(),
     };
-    let times = |sample: Sample| format!("{} (99th percentile {})", show(sample.p50), show(sample.p99));
+    let percentiles = |sample: Sample| format!("{} (99th percentile {})", show(sample.p50), show(sample.p99));
     print_object(context.format, &report, || {
         vec![
             ("path", report.path.shown().to_string()),
             ("file system", report.file_system.clone()),
-            ("4 KiB over old bytes, synced", times(measured.overwrite)),
-            ("4 KiB at the end, synced", times(measured.extend)),
-            ("4 MiB, synced", times(measured.large)),
+            ("4 KiB over old bytes, synced", percentiles(measured.overwrite)),
+            ("4 KiB at the end, synced", percentiles(measured.extend)),
+            ("4 MiB, synced", percentiles(measured.large)),
         ]
     })?;
     for warning in &report.warnings {
@@ -65,8 +64,8 @@ pub(crate) fn run(context: &Context, dir: Option<&Path>) -> Outcome<Exit> {
     Ok(Exit::Done)
 }
 
-fn show(time: Duration) -> String {
-    let micros = time.as_micros();
+fn show(latency: Duration) -> String {
+    let micros = latency.as_micros();
     if micros < 1000 {
         format!("{micros} us")
     } else {

@@ -16,19 +16,19 @@ use crate::process::stop::Stop;
 use crate::terminal::output::{or_none, print_object};
 use quantity::counted;
 
-/// The file in the directory of the log that is written, which has the mark of an unfinished import.
+/// The name of the marker file in the target log's directory. It exists while an import is unfinished.
 const MARK: &str = "importing";
 
-/// A path and a number need less.
+/// The size limit of the marker file, which holds only a path and a record id.
 const MARK_BYTES_MAX: usize = 64 << 10;
 
-/// What was copied.
+/// A summary of the import.
 #[derive(Debug, Serialize)]
 struct ImportReport {
     records: u64,
     /// Records that an interrupted earlier run had already copied.
     found: u64,
-    /// The ids in this log.
+    /// The first and the last id of the imported records in the target log.
     first: Option<u64>,
     last: Option<u64>,
     /// Records that could not be read.
@@ -36,7 +36,7 @@ struct ImportReport {
 }
 
 pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<Exit> {
-    // The other log is opened first, so that a wrong path does not create an empty log here.
+    // Open the source log first, so that a wrong path does not leave an empty target log behind.
     let from = Reader::open(&arguments.from).map_err(|error| match error {
         Error::NotALog { path } => Failure::new(Exit::NotFound, format!("{} holds no log", path.display()))
             .hint("name the directory of the log that is to be copied"),
@@ -50,19 +50,22 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
     let log = context.writer(&Options { scheduling, ..options })?;
     let meter = Meter::new(&context.notes, "imported");
     let disk = context.disk()?;
-    let mark = mark_of(context, &log, &disk, &arguments.from)?;
-    mark.leave(&disk)?;
-    let (to, ended_early) = (log.clone(), log.clone());
-    // From then on appends are refused, which ends the import.
-    let signals = Stop::listen(move |_| drop(ended_early.close()))?;
-    let after = TransId::new(mark.after);
+    let marker = mark_of(context, &log, &disk, &arguments.from)?;
+    marker.leave(&disk)?;
+    let to = log.clone();
+    let log_to_close = log.clone();
+    // On a signal, close the log. Further appends then fail, which aborts the import.
+    let stop = Stop::listen(move |_| drop(log_to_close.close()))?;
+    let after = TransId::new(marker.after);
     let work = move || resume_import(&from, &to, after);
     let imported = while_working(meter, || log.metrics().bytes, work)?;
-    let end = log.next_id().previous();
+    let last_id = log.next_id().previous();
     let closed = log.close();
-    let imported = imported.and_then(|imported| closed.map(|()| imported));
-    let imported = imported.map_err(|error| of_import(error, signals.exit(), &mark, end))?;
-    // Everything is synced, so there is nothing left to continue.
+    let imported = match (imported, closed) {
+        (Ok(imported), Ok(())) => imported,
+        (Err(error), _) | (_, Err(error)) => return Err(of_import(error, stop.exit(), &marker, last_id)),
+    };
+    // Everything is synced, so there is nothing left to resume.
     Mark::take_away(&disk)?;
     let report = ImportReport {
         records: imported.records,
@@ -93,15 +96,15 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
     ))
 }
 
-/// Returns the mark of this import. If an earlier import was interrupted and some of its records are left,
-/// this one continues it.
+/// Returns the marker for this import. If an earlier import was interrupted and some of its records are still in the
+/// log, returns that import's marker, so that it is resumed.
 fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Mark> {
     let last = log.next_id().previous().map_or(0, TransId::get);
-    if let Some(mark) = Mark::read(disk)?.filter(|mark| mark.after < last) {
+    if let Some(marker) = Mark::read(disk)?.filter(|marker| marker.after < last) {
         let message =
-            format!("continuing an import from {} that began after record {}", mark.from, mark.after);
+            format!("continuing an import from {} that began after record {}", marker.from, marker.after);
         context.notes.say(&message);
-        return Ok(mark);
+        return Ok(marker);
     }
     let from = from.canonicalize().unwrap_or_else(|_| from.to_owned());
     if last > 0 {
@@ -114,16 +117,16 @@ fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Ma
     Ok(Mark { after: last, from: from.to_string_lossy().into_owned() })
 }
 
-/// Returns why an import failed, what it has copied, and how to continue it.
-fn of_import(error: Error, signal: Option<Exit>, mark: &Mark, last: Option<TransId>) -> Failure {
+/// Converts an import error, with a hint on how many records were copied and how to resume or undo the import.
+fn of_import(error: Error, signal: Option<Exit>, marker: &Mark, last: Option<TransId>) -> Failure {
     if let Error::Unsupported { .. } = error {
         return Failure::usage(format!(
             "an import from {} was cut off, and the records after {} are not all from the log that is named now",
-            mark.from, mark.after
+            marker.from, marker.after
         ))
         .hint(format!(
             "name that log to continue with it, or remove the records after {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARK} in the log's directory",
-            mark.after
+            marker.after
         ));
     }
     let failure = Failure::from(error);
@@ -131,44 +134,44 @@ fn of_import(error: Error, signal: Option<Exit>, mark: &Mark, last: Option<Trans
         return failure;
     }
     let failure = signal.map_or(failure, |exit| Failure::new(exit, "stopped"));
-    match last.map_or(0, TransId::get).saturating_sub(mark.after) {
+    match last.map_or(0, TransId::get).saturating_sub(marker.after) {
         0 => failure,
         count => failure.hint(format!(
             "{} of the other log were copied: the same command continues after them, and `loghold log truncate --after {}` takes them back",
             counted(count, "record"),
-            mark.after
+            marker.after
         )),
     }
 }
 
-/// Returns whether two paths lead to the same directory. They do not if one of them does not exist.
-fn is_same(one: &Path, other: &Path) -> bool {
-    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+/// Returns whether two paths resolve to the same directory. Returns `false` if either does not exist.
+fn is_same(left: &Path, right: &Path) -> bool {
+    left.canonicalize().is_ok_and(|left| right.canonicalize().is_ok_and(|right| left == right))
 }
 
-/// An unfinished import: the record after which it began. If the import is killed, the next run continues it,
-/// and compares the records that are already in the log.
+/// Records where an unfinished import began. If the import is killed, the next run resumes it, and checks the records
+/// that were already copied against the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Mark {
-    /// The last record of the log when the import began, or 0 if there was none.
+    /// The last record id of the target log when the import began, or 0 if there was none.
     after: u64,
-    /// The other log's directory.
+    /// The source log's directory.
     from: String,
 }
 
 impl Mark {
-    /// Returns the mark that an unfinished import has left, if there is one.
+    /// Reads the marker file of an unfinished import, if there is one.
     fn read(disk: &Disk) -> Outcome<Option<Mark>> {
         let bytes = read_if_there(disk, Path::new(MARK), MARK_BYTES_MAX).map_err(|error| failed(&error))?;
         let Some(bytes) = bytes else { return Ok(None) };
-        let mark = String::from_utf8(bytes).ok().and_then(|text| Mark::parse(&text));
+        let marker = String::from_utf8(bytes).ok().and_then(|text| Mark::parse(&text));
         let damaged = || {
             Failure::usage(format!(
                 "the file `{MARK}` in the log's directory is none that an import has left"
             ))
             .hint("remove it when no import into this log was cut off")
         };
-        mark.ok_or_else(damaged).map(Some)
+        marker.ok_or_else(damaged).map(Some)
     }
 
     fn parse(text: &str) -> Option<Mark> {
@@ -176,14 +179,14 @@ impl Mark {
         Some(Mark { after: after.parse().ok()?, from: from.to_owned() })
     }
 
-    /// Writes the mark durably, before the first record is appended.
+    /// Writes the marker file durably. Must be called before the first record is appended.
     fn leave(&self, disk: &Disk) -> Outcome<()> {
         let text = format!("after {}\nfrom {}\n", self.after, self.from);
         disk.publish_file(Path::new(MARK), text.as_bytes()).map_err(|error| Error::from(error).into())
     }
 
-    /// Removes the mark, because the import is complete or has changed nothing. If a power cut brings the
-    /// mark back, the next import finds that all records are there.
+    /// Removes the marker file after a complete import. The removal is not synced: if a power failure brings the file
+    /// back, the next import finds that all records are already there.
     fn take_away(disk: &Disk) -> Outcome<()> {
         disk.remove_file(Path::new(MARK)).map_err(|error| failed(&error))
     }
@@ -200,8 +203,8 @@ mod tests {
     #[test]
     fn a_mark_is_read_back_whatever_the_path() {
         for from in ["/logs/old", "", "a\nfrom b", "after 7"] {
-            let mark = Mark { after: 7, from: from.to_owned() };
-            assert_eq!(Mark::parse(&format!("after 7\nfrom {from}\n")), Some(mark));
+            let marker = Mark { after: 7, from: from.to_owned() };
+            assert_eq!(Mark::parse(&format!("after 7\nfrom {from}\n")), Some(marker));
         }
         for text in ["", "after 7", "after x\nfrom y\n", "after 7\nfrom y"] {
             assert_eq!(Mark::parse(text), None, "{text:?}");

@@ -1,7 +1,7 @@
-//! `loghold log ls`: shows what a log is, and how much it holds. `loghold log init` creates a log, and shows
-//! the same.
+//! `loghold log ls`: shows a log's parameters, id range and size. `loghold log init` creates a log, and prints the same
+//! overview.
 //!
-//! This reads no records. It only lists files, and looks up where the log begins and ends.
+//! No records are read: the overview needs only a file listing and the first and last ids.
 
 use std::path::Path;
 
@@ -23,16 +23,16 @@ struct Overview {
     path: PathReport,
     first: Option<TransId>,
     last: Option<TransId>,
-    /// The id of the next record. A log has one even if all its records were trimmed.
+    /// The id that the next record will get. It is known even if all records were trimmed.
     next: TransId,
     records: u64,
     data_files: u64,
-    /// The length of all data files. Files of format 2 have their full length from the start.
+    /// The total length of the data files. In format 2, files are preallocated to their full length.
     bytes: u64,
     #[serde(flatten)]
     parameters: Parameters,
     consumers: usize,
-    /// Records that a repair has given up: the first and the last of each range.
+    /// The inclusive id ranges of records that a repair has discarded.
     gaps: Vec<(TransId, TransId)>,
 }
 
@@ -43,18 +43,19 @@ pub(crate) fn init(context: &Context, arguments: &ParametersArguments) -> Outcom
 }
 
 pub(crate) fn run(context: &Context) -> Outcome<Exit> {
-    let (reader, disk) = (context.reader()?, context.disk()?);
+    let reader = context.reader()?;
+    let disk = context.disk()?;
     let next = reader.next_id();
     let first = reader.first().filter(|first| *first < next);
-    let (data_files, bytes) = data_files(&disk).map_err(|error| Failure::io("listing the log", &error))?;
+    let data_files = data_files(&disk).map_err(|error| Failure::io("listing the log", &error))?;
     let overview = Overview {
         path: PathReport::new(disk.root()),
         first,
         last: first.and(next.previous()),
         next,
         records: first.map_or(0, |first| next.get() - first.get()),
-        data_files,
-        bytes,
+        data_files: data_files.count,
+        bytes: data_files.bytes,
         parameters: reader.parameters(),
         consumers: reader.consumers()?.len(),
         gaps: reader.gaps()?,
@@ -77,7 +78,7 @@ pub(crate) fn run(context: &Context) -> Outcome<Exit> {
     })
 }
 
-/// Returns the parameters with the names that they have in the original program.
+/// Returns the log's parameters under the names that the original `rtrans` program uses.
 fn named(parameters: Parameters) -> [(&'static str, u64); 7] {
     [
         ("format_version", parameters.format_version.into()),
@@ -90,10 +91,16 @@ fn named(parameters: Parameters) -> [(&'static str, u64); 7] {
     ]
 }
 
-/// Returns the number of data files, and their total length. Files that are removed in the meantime do not
-/// count.
-fn data_files(disk: &Disk) -> std::io::Result<(u64, u64)> {
-    let (mut files, mut bytes) = (0u64, 0u64);
+/// The number and the total length of a log's data files.
+#[derive(Default)]
+struct DataFileStats {
+    count: u64,
+    bytes: u64,
+}
+
+/// Counts the data files of a log. Files that are deleted concurrently are skipped.
+fn data_files(disk: &Disk) -> std::io::Result<DataFileStats> {
+    let mut stats = DataFileStats::default();
     for dir in disk.list(Path::new(""))? {
         let is_numbered = dir.name.to_str().is_some_and(|name| name.parse::<u64>().is_ok());
         if dir.kind != Kind::Dir || !is_numbered {
@@ -105,10 +112,10 @@ fn data_files(disk: &Disk) -> std::io::Result<(u64, u64)> {
                 && is_data
                 && let Ok(stat) = disk.stat(&Path::new(&dir.name).join(&file.name))
             {
-                files += 1;
-                bytes = bytes.saturating_add(stat.len);
+                stats.count += 1;
+                stats.bytes = stats.bytes.saturating_add(stat.len);
             }
         }
     }
-    Ok((files, bytes))
+    Ok(stats)
 }

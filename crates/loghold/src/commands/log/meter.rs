@@ -1,5 +1,5 @@
-//! Shows the progress of work that takes longer than a second: one line that is redrawn on a terminal, and a
-//! few plain lines elsewhere.
+//! Shows the progress of long operations on stderr: one line that is redrawn on a terminal, and occasional plain lines
+//! otherwise.
 
 use std::io::{IsTerminal, Write};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -14,18 +14,18 @@ use crate::process::runtime::start_thread;
 use crate::terminal::notes::Notes;
 use quantity::{show_bytes, show_duration};
 
-/// Work that ends sooner shows no progress.
+/// On a terminal, progress is first shown after this delay, so short operations show none.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// When the first plain line is printed. The time until the next line doubles with each line, up to a day,
-/// because the lines of a service end up in a log.
+/// The delay before the first plain line. The interval then doubles with each line, up to a day, so that a long run
+/// does not flood a service's log.
 const FIRST_LINE: Duration = Duration::from_secs(5);
 const LINE_EVERY_MAX: Duration = Duration::from_hours(24);
 
 /// How often the line on a terminal is redrawn.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-/// Shows the progress of some work. Dropping it removes the line from the terminal.
+/// Shows the progress of one operation. Dropping it clears the line on the terminal.
 #[derive(Debug)]
 pub(crate) struct Meter {
     verb: &'static str,
@@ -37,7 +37,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// `verb` is the word before the figures, such as `checked`.
+    /// `verb` starts each progress line, as in `checked 1.20 GiB`.
     pub(crate) fn new(notes: &Notes, verb: &'static str) -> Meter {
         let clock = Clock::system();
         let began = clock.monotonic();
@@ -50,36 +50,42 @@ impl Meter {
         Meter { verb, clock, began, next_at, bar, is_quiet: notes.is_quiet() }
     }
 
-    /// Draws a bar before the figures, on a terminal and if the whole size is known.
-    pub(crate) fn with_bar(self, bytes_all: Option<u64>) -> Meter {
+    /// Adds a progress bar, if stderr is a terminal and the total size is known.
+    pub(crate) fn with_bar(self, bytes_total: Option<u64>) -> Meter {
         let style = ProgressStyle::with_template("[{bar:20}] {wide_msg}").ok();
-        if let (Some(bar), Some(bytes_all), Some(style)) = (&self.bar, bytes_all, style) {
+        if let (Some(bar), Some(bytes_total), Some(style)) = (&self.bar, bytes_total, style) {
             bar.set_style(style.progress_chars("=> "));
-            bar.update(|state| state.set_len(bytes_all));
+            bar.update(|state| state.set_len(bytes_total));
         }
         self
     }
 
-    /// Shows the progress, unless it was shown a moment ago. `more` is called only if it is shown.
-    pub(crate) fn show(&mut self, bytes_done: u64, bytes_all: Option<u64>, more: impl FnOnce() -> String) {
+    /// Shows the progress, unless the last update was too recent. `suffix` is called only if a line is shown.
+    pub(crate) fn show(
+        &mut self,
+        bytes_done: u64,
+        bytes_total: Option<u64>,
+        suffix: impl FnOnce() -> String,
+    ) {
         let elapsed = self.clock.monotonic().saturating_sub(self.began);
         if self.is_quiet || elapsed < self.next_at {
             return;
         }
-        let pause = if self.bar.is_some() { DRAW_EVERY } else { elapsed.clamp(FIRST_LINE, LINE_EVERY_MAX) };
-        self.next_at = elapsed.saturating_add(pause);
-        let line = format!("{}{}", summary(self.verb, elapsed, bytes_done, bytes_all), more());
+        let interval =
+            if self.bar.is_some() { DRAW_EVERY } else { elapsed.clamp(FIRST_LINE, LINE_EVERY_MAX) };
+        self.next_at = elapsed.saturating_add(interval);
+        let line = format!("{}{}", summary(self.verb, elapsed, bytes_done, bytes_total), suffix());
         match &self.bar {
             Some(bar) => {
                 bar.set_message(line);
                 bar.set_position(bytes_done);
             }
-            // If stderr is closed, nobody reads the progress.
+            // A write error means that stderr is closed, and is ignored.
             None => drop(writeln!(std::io::stderr(), "{line}")),
         }
     }
 
-    /// Waits until this many bytes are allowed at a rate. This wait is what limits the rate.
+    /// Limits the rate: sleeps until the average rate since the start is at most `bytes_per_second_max`.
     pub(crate) fn keep_to(&self, bytes_per_second_max: u64, bytes_done: u64) {
         let millis = u128::from(bytes_done).saturating_mul(1000) / u128::from(bytes_per_second_max.max(1));
         let due = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
@@ -88,28 +94,28 @@ impl Meter {
             if left.is_zero() {
                 return;
             }
-            // This may return too early, so the loop looks again. Nothing unparks the thread.
+            // `park_timeout` can wake up spuriously, hence the loop. Nothing unparks this thread.
             thread::park_timeout(left);
         }
     }
 }
 
-/// `checked 1.20 GiB of 3.40 GiB, 350 MiB/s, 6s left`.
-fn summary(verb: &str, elapsed: Duration, done: u64, all: Option<u64>) -> String {
+/// Formats a progress line, such as `checked 1.20 GiB of 3.40 GiB, 350 MiB/s, 6s left`.
+fn summary(verb: &str, elapsed: Duration, done: u64, total: Option<u64>) -> String {
     let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
     let rate = done.saturating_mul(1000) / millis;
-    let of = all.map_or_else(String::new, |all| format!(" of {}", show_bytes(all)));
-    let left = all.map(|all| all.saturating_sub(done)).filter(|left| *left > 0);
+    let of_total = total.map_or_else(String::new, |total| format!(" of {}", show_bytes(total)));
+    let left = total.map(|total| total.saturating_sub(done)).filter(|left| *left > 0);
     let left = left.and_then(|left| left.checked_div(rate)).map_or_else(String::new, |seconds| {
         format!(", {} left", show_duration(Duration::from_secs(seconds.max(1))))
     });
     if done == 0 {
         return format!("{verb}, for {} now", show_duration(elapsed));
     }
-    format!("{verb} {}{of}, {}/s{left}", show_bytes(done), show_bytes(rate))
+    format!("{verb} {}{of_total}, {}/s{left}", show_bytes(done), show_bytes(rate))
 }
 
-/// Runs `work` in a thread of its own, and shows its progress. `progress` returns how many bytes are done.
+/// Runs `work` on a separate thread, and shows its progress. `progress` returns the number of bytes processed so far.
 pub(crate) fn while_working<T: Send + 'static>(
     mut meter: Meter,
     progress: impl Fn() -> u64,
@@ -119,7 +125,7 @@ pub(crate) fn while_working<T: Send + 'static>(
     start_thread("work", move || drop(sender.send(work())))?;
     loop {
         match receiver.recv_timeout(DRAW_EVERY) {
-            Ok(done) => return Ok(done),
+            Ok(result) => return Ok(result),
             Err(RecvTimeoutError::Timeout) => meter.show(progress(), None, String::new),
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(Failure::new(

@@ -1,4 +1,4 @@
-//! `loghold log`: the commands of the log.
+//! `loghold log`: the commands that work directly on a single log directory.
 
 mod append;
 mod append_served;
@@ -32,7 +32,7 @@ use host::Disk;
 use rtrans::{Create, Error, Log, Options, Reader, Scheduling};
 use std::path::{Path, PathBuf};
 
-/// What all commands of the log need.
+/// The settings that all `loghold log` subcommands share.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) format: OutputFormat,
@@ -64,18 +64,22 @@ impl Context {
         Disk::open(dir).map_err(|error| Failure::from(Error::from(error)))
     }
 
-    /// Gives this thread the scheduling that the log's threads will ask for. Reports it if the system allows
-    /// less.
-    fn schedule(&self, wanted: Scheduling) -> Scheduling {
-        let reached = wanted.apply_here();
-        // Older kernels do not know the default. That is not worth a message.
-        if reached < wanted && wanted > Options::default().scheduling {
-            self.notes.say(&format!("--scheduling {} is not permitted: {}", wanted.name(), reached.name()));
+    /// Applies a scheduling priority to the calling thread, and warns if the OS grants only a lower one. Returns the
+    /// requested priority, for the log's own threads.
+    fn schedule(&self, requested: Scheduling) -> Scheduling {
+        let granted = requested.apply_here();
+        // Older kernels do not support the default priority, so only warn if a higher one was requested.
+        if granted < requested && requested > Options::default().scheduling {
+            self.notes.say(&format!(
+                "--scheduling {} is not permitted: {}",
+                requested.name(),
+                granted.name()
+            ));
         }
-        wanted
+        requested
     }
 
-    /// Returns the connection to the daemon that offers this log, if there is one.
+    /// Returns a client for the server that has this log open, if there is one.
     fn served(&self) -> Outcome<Option<ServedLog>> {
         ServedLog::find(self.dir()?)
     }
@@ -85,21 +89,23 @@ impl Context {
         self.open(options, Log::open)
     }
 
-    /// Like [`Context::writer`], with one of the two functions that open a log.
+    /// Like [`Context::writer`], but `open` chooses between `Log::open` and `Log::open_follower`.
     fn open<'a>(
         &'a self,
         options: &Options,
         open: fn(&'a Path, Options) -> Result<Log, Error>,
     ) -> Outcome<Log> {
         let dir = self.dir()?;
-        // Opening takes the lock first, which would leave a lock file in a directory without a log.
+        // A writer takes the lock first, which would leave a lock file in a directory that has no log. A reader fails
+        // without that side effect.
         let is_new = matches!(dir.join("metadata").try_exists(), Ok(false));
         if options.create == Create::Never && is_new {
             self.reader()?;
         }
         let opened = open(dir, Options { record_bytes_max: RECORD_BYTES_MAX, ..options.clone() });
-        let is_asked = options.parameters.is_some();
-        let log = opened.map_err(|error| if is_asked { error.into() } else { of_what_is_there(error) })?;
+        let has_parameters = options.parameters.is_some();
+        let log =
+            opened.map_err(|error| if has_parameters { error.into() } else { of_what_is_there(error) })?;
         if is_new && matches!(self.disk()?.keeps_names(), Ok(false)) {
             self.notes.say(
                 "its file system cannot sync a directory: a power cut may take new files of the log away",
@@ -116,8 +122,8 @@ impl Context {
     }
 }
 
-/// Returns why an existing log could not be opened. No parameters were given, so wrong ones come from its
-/// file.
+/// Converts an error from opening an existing log. The user gave no parameters, so invalid ones mean that the log's
+/// metadata file is corrupt.
 fn of_what_is_there(error: Error) -> Failure {
     match error {
         Error::BadParameters { .. } => {

@@ -1,6 +1,6 @@
-//! `loghold log read`: prints records by id, range, type or time, forwards or backwards.
+//! `loghold log read`: prints records by id, range, type or timestamp, forwards or backwards.
 //!
-//! It continues after damaged records, and reports them by its exit code.
+//! It skips corrupt records, and reports them in its exit code.
 
 use std::ops::Range;
 
@@ -25,7 +25,7 @@ pub(crate) fn run(context: &Context, arguments: &ReadArguments) -> Outcome<Exit>
     printer.end()
 }
 
-/// Problems that did not end the reading.
+/// Tracks the non-fatal errors of a read, which are corrupt and trimmed records, and derives the exit code from them.
 #[derive(Debug)]
 pub(crate) struct Trouble {
     notes: Notes,
@@ -39,18 +39,18 @@ impl Trouble {
         Trouble { notes, damaged: 0, trimmed: None, gaps: Vec::new() }
     }
 
-    /// Reports an error if the reading can continue after it, and returns it otherwise. What a repair has
-    /// given up does not count as damage.
+    /// Reports a non-fatal error, so that the caller can continue reading. Returns any other error. Records that a
+    /// repair has discarded do not count as corruption.
     pub(crate) fn pass(&mut self, reader: &Reader, error: Error) -> Outcome<()> {
         match error {
             Error::Corrupt(corruption) => {
                 if self.gaps.is_empty() {
                     self.gaps = reader.gaps()?;
                 }
-                let is_known = corruption.ids.is_some_and(|(first, last)| {
+                let is_repaired_gap = corruption.ids.is_some_and(|(first, last)| {
                     self.gaps.iter().any(|(from, upto)| *from <= first && last <= *upto)
                 });
-                if is_known {
+                if is_repaired_gap {
                     self.notes.say(&format!("passed over what a repair has given up: {corruption}"));
                 } else {
                     self.damaged += 1;
@@ -67,7 +67,7 @@ impl Trouble {
         }
     }
 
-    /// Returns the exit code or the failure that these problems lead to.
+    /// Returns the command's result: an error after corruption, or [`Exit::Incomplete`] if records were trimmed.
     pub(crate) fn outcome(&self) -> Outcome<Exit> {
         if self.damaged > 0 {
             let places = counted(self.damaged, "place");
@@ -93,25 +93,27 @@ impl RecordPrinter<'_> {
         }
         let mut range = self.of_times()?;
         if let Some(count) = arguments.last {
-            range.ids = last_of_types(&self.reader, range.ids, (&arguments.types, count));
+            range.ids = last_of_types(&self.reader, range.ids, &arguments.types, count);
         }
         self.read_range(&range)
     }
 
-    /// Returns the records from `--since` on and before `--until`. Without either, these are all records.
+    /// Converts `--since` (inclusive) and `--until` (exclusive) into an id range. Without either, the range has all
+    /// records.
     fn of_times(&self) -> Outcome<RecordRange> {
         let mut range = RecordRange::all();
         let now = Clock::system().wall();
-        let time = |moment: Option<Moment>| moment.map(|moment| moment.at(now));
-        let (since, until) = (time(self.arguments.since), time(self.arguments.until));
+        let since = self.arguments.since.map(|moment| moment.at(now));
+        let until = self.arguments.until.map(|moment| moment.at(now));
         if let (Some(since), Some(until)) = (since, until)
             && since >= until
         {
-            let (since, until) = (show_time(since), show_time(until));
+            let since = show_time(since);
+            let until = show_time(until);
             return Err(Failure::usage(format!("there is no time from {since} to before {until}")));
         }
-        // Read before the times are looked up, because records that are appended from now on may be later
-        // than `now`.
+        // Read the end of the log before looking up the timestamps, because records that are appended concurrently may
+        // be later than `now`.
         let next = self.reader.next_id().get();
         let first_at = |time| Outcome::Ok(self.reader.seek_time(time)?.map_or(next, TransId::get));
         if let Some(since) = since {
@@ -132,11 +134,14 @@ impl RecordPrinter<'_> {
         if last.is_none() || types.is_empty() {
             return self.reader.scan_rev(range.bounds()).try_for_each(|record| self.take(record));
         }
-        // The index finds types only forwards. These records are few enough to remember their ids.
+        // The index can filter by type only in forward scans. `--last` limits the number of records, so collect their
+        // ids and read them in reverse.
         let ids: Vec<Result<TransId, Error>> = records.map(|record| record.map(|record| record.id)).collect();
         for id in ids.into_iter().rev() {
-            if let Some(record) = id.and_then(|id| self.reader.read(id)).transpose() {
-                self.take(record)?;
+            match id.and_then(|id| self.reader.read(id)) {
+                Ok(Some(record)) => self.take(Ok(record))?,
+                Ok(None) => {}
+                Err(error) => self.take(Err(error))?,
             }
         }
         Ok(())
@@ -160,12 +165,13 @@ impl RecordPrinter<'_> {
     fn end(mut self) -> Outcome<Exit> {
         self.out.end()?;
         let times = self.arguments.since.or(self.arguments.until);
-        let asked = !self.arguments.ranges.is_empty() || times.is_some() || !self.arguments.types.is_empty();
+        let has_filter =
+            !self.arguments.ranges.is_empty() || times.is_some() || !self.arguments.types.is_empty();
         let exit = self.trouble.outcome()?;
-        if self.out.count > 0 || !asked {
+        if self.out.count > 0 || !has_filter {
             return Ok(exit);
         }
-        let what = match self.arguments.ranges.as_slice() {
+        let message = match self.arguments.ranges.as_slice() {
             [] if times.is_some() => of_times_asked(self.arguments),
             [] => "no record of that kind is there".to_string(),
             ranges => {
@@ -173,56 +179,63 @@ impl RecordPrinter<'_> {
                 format!("no record of {} is there", ranges.join(", "))
             }
         };
-        let (last, first) = (self.reader.next_id().previous(), self.reader.first_id());
+        let last = self.reader.next_id().previous();
+        let first = self.reader.first_id();
         let hint = match last {
             Some(last) if first <= last => format!("the log holds {first} to {last}"),
             Some(_) => format!("the log is empty: the records before {first} were trimmed"),
             None => "the log is empty".to_string(),
         };
-        Err(Failure::new(Exit::NotFound, what).hint(hint))
+        Err(Failure::new(Exit::NotFound, message).hint(hint))
     }
 }
 
-/// Describes the times without records. A time without a zone may not be the one that the user meant.
+/// Returns the message for a time range without records. It shows the resolved timestamps in UTC, because a timestamp
+/// without a zone may not be what the user meant.
 fn of_times_asked(arguments: &ReadArguments) -> String {
     let now = Clock::system().wall();
-    let told = |word, moment: Option<Moment>| {
+    let describe = |word, moment: Option<Moment>| {
         moment.map_or_else(String::new, |moment| format!(" {word} {}", show_time(moment.at(now))))
     };
     let kind = if arguments.types.is_empty() { "" } else { " of that kind" };
-    let (since, until) = (told("since", arguments.since), told("before", arguments.until));
+    let since = describe("since", arguments.since);
+    let until = describe("before", arguments.until);
     format!("no record{kind} was appended{since}{until}")
 }
 
-/// Returns the part of `ids` that begins with the first of the last `count` records of these types. If there are
-/// fewer, damage before them is part of it too, and is reported when it is read.
+/// Returns the suffix of `ids` that contains the last `count` records of the given types. If there are fewer, the range
+/// also covers corrupt records before them, so that the read reports the corruption.
 ///
-/// The index finds types only forwards, so the search begins near the end, and goes back in ever larger steps.
-pub(crate) fn last_of_types(
-    reader: &Reader,
-    ids: Range<u64>,
-    (types, count): (&[TypeNo], u64),
-) -> Range<u64> {
+/// The index can filter by type only in forward scans, so this scans windows of doubling size, moving back from the
+/// end.
+pub(crate) fn last_of_types(reader: &Reader, ids: Range<u64>, types: &[TypeNo], count: u64) -> Range<u64> {
     let end = ids.end.min(reader.next_id().get());
     let start = reader.first_id().get().max(ids.start).min(end);
     if types.is_empty() || count == 0 {
         return end.saturating_sub(count).max(start)..end;
     }
-    // The first step has as few records as possible, because records may be large. Each further step has
-    // twice as many.
-    let (mut begin, mut first, mut run, mut left) = (end, end, count, count);
-    while begin > start {
-        let step = begin.saturating_sub(run).max(start)..begin;
-        let records = reader.scan(id_of(step.start)..id_of(step.end)).types(types.iter().copied());
+    // The first window is as small as possible, because records may be large.
+    let mut window_end = end;
+    let mut window_len = count;
+    let mut first = end;
+    let mut remaining = count;
+    while window_end > start {
+        let window = window_end.saturating_sub(window_len).max(start)..window_end;
+        let records = reader.scan(id_of(window.start)..id_of(window.end)).types(types.iter().copied());
         let found: Vec<Result<u64, Error>> = records.map(|record| Ok(record?.id.get())).collect();
         for id in found.iter().rev().flatten() {
-            left -= 1;
-            if left == 0 {
+            remaining -= 1;
+            if remaining == 0 {
                 return *id..end;
             }
         }
-        first = found.first().map_or(first, |id| *id.as_ref().unwrap_or(&step.start));
-        (begin, run) = (step.start, run.saturating_mul(2));
+        match found.first() {
+            Some(Ok(id)) => first = *id,
+            Some(Err(_)) => first = window.start,
+            None => {}
+        }
+        window_end = window.start;
+        window_len = window_len.saturating_mul(2);
     }
     first..end
 }

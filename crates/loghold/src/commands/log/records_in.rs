@@ -1,6 +1,6 @@
-//! Reads records from the input: lines or frames of stdin, or whole files.
+//! Reads the input of `loghold log append`: lines or length-prefixed frames from stdin, or whole files.
 //!
-//! A record that is too long is refused before it fills the memory.
+//! An oversized record is rejected before it can exhaust memory.
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
@@ -10,16 +10,16 @@ use crate::process::input::read_input;
 use crate::reports::served_log::RECORD_BYTES_MAX;
 use crate::terminal::notes::Notes;
 
-/// Reads what `log append` is given: files, or lines or frames of stdin. Calls `take` with each record as soon
-/// as it is read, until the input ends or `take` returns that it wants no more. `take` is also told whether the
-/// record is whole: the input may have been cut off within its last line.
+/// Calls `on_record` with each input record as soon as it is read, until the input ends or `on_record` returns `false`.
+///
+/// The second argument of `on_record` is `false` for a final line without a line feed, which may have been truncated.
 pub(crate) fn each_record(
     arguments: &AppendArguments,
     notes: &Notes,
-    mut take: impl FnMut(&[u8], bool) -> Outcome<bool>,
+    mut on_record: impl FnMut(&[u8], bool) -> Outcome<bool>,
 ) -> Outcome<()> {
     for path in &arguments.file {
-        if !take(&read_input(path, RECORD_BYTES_MAX as usize)?, true)? {
+        if !on_record(&read_input(path, RECORD_BYTES_MAX as usize)?, true)? {
             break;
         }
     }
@@ -28,10 +28,10 @@ pub(crate) fn each_record(
     }
     let mut stdin = io::stdin().lock();
     if arguments.framed {
-        return each_frame(&mut stdin, |record| take(record, true));
+        return each_frame(&mut stdin, |record| on_record(record, true));
     }
     let mut is_first = true;
-    each_line(&mut stdin, |line, is_whole| {
+    each_line(&mut stdin, |line, is_terminated| {
         if arguments.skip_blank && line.trim_ascii().is_empty() {
             return Ok(true);
         }
@@ -39,12 +39,15 @@ pub(crate) fn each_record(
             notes.say("the input looks like UTF-16, which is not split into lines: convert it with `iconv -f UTF-16 -t UTF-8`");
         }
         is_first = false;
-        take(line, is_whole)
+        on_record(line, is_terminated)
     })
 }
 
-/// Calls `take` with each line, and whether a line feed ends it.
-fn each_line(input: &mut impl BufRead, mut take: impl FnMut(&[u8], bool) -> Outcome<bool>) -> Outcome<()> {
+/// Calls `on_record` with each line, and whether a line feed ends it.
+fn each_line(
+    input: &mut impl BufRead,
+    mut on_record: impl FnMut(&[u8], bool) -> Outcome<bool>,
+) -> Outcome<()> {
     let mut line = Vec::new();
     loop {
         line.clear();
@@ -53,17 +56,17 @@ fn each_line(input: &mut impl BufRead, mut take: impl FnMut(&[u8], bool) -> Outc
         if line.is_empty() {
             return Ok(());
         }
-        let is_whole = line.pop_if(|last| *last == b'\n').is_some();
+        let is_terminated = line.pop_if(|last| *last == b'\n').is_some();
         if line.len() as u64 == bytes_max {
             return Err(Failure::usage(format!("a line is longer than {} MiB", RECORD_BYTES_MAX >> 20)));
         }
-        if !take(&line, is_whole)? {
+        if !on_record(&line, is_terminated)? {
             return Ok(());
         }
     }
 }
 
-fn each_frame(input: &mut impl BufRead, mut take: impl FnMut(&[u8]) -> Outcome<bool>) -> Outcome<()> {
+fn each_frame(input: &mut impl BufRead, mut on_record: impl FnMut(&[u8]) -> Outcome<bool>) -> Outcome<()> {
     let mut record = Vec::new();
     loop {
         if input.fill_buf().map_err(|error| failed(&error))?.is_empty() {
@@ -80,12 +83,12 @@ fn each_frame(input: &mut impl BufRead, mut take: impl FnMut(&[u8]) -> Outcome<b
             .hint("--framed wants each record's length in front of it: 4 bytes, little-endian"));
         }
         record.clear();
-        // The buffer grows only with the bytes that arrive, so a wrong length takes no memory.
+        // The buffer grows only as bytes arrive, so a bogus length prefix allocates nothing.
         input.by_ref().take(u64::from(len)).read_to_end(&mut record).map_err(|error| failed(&error))?;
         if record.len() < len as usize {
             return Err(failed(&ErrorKind::UnexpectedEof.into()));
         }
-        if !take(&record)? {
+        if !on_record(&record)? {
             return Ok(());
         }
     }
@@ -106,11 +109,11 @@ mod tests {
 
     fn last_has_line_feed(text: &str) -> Option<bool> {
         let mut last = None;
-        let take = |_: &[u8], is_whole| {
-            last = Some(is_whole);
+        let on_record = |_: &[u8], is_terminated| {
+            last = Some(is_terminated);
             Ok(true)
         };
-        each_line(&mut text.as_bytes(), take).unwrap();
+        each_line(&mut text.as_bytes(), on_record).unwrap();
         last
     }
 
@@ -125,7 +128,8 @@ mod tests {
 
     #[test]
     fn lines_are_records_with_or_without_a_last_line_feed() {
-        let lines = |text: &str| collect(|take| each_line(&mut text.as_bytes(), |line, _| take(line))).0;
+        let lines =
+            |text: &str| collect(|on_record| each_line(&mut text.as_bytes(), |line, _| on_record(line))).0;
         assert_eq!(lines(""), Vec::<Vec<u8>>::new());
         assert_eq!(lines("a\nb"), [b"a", b"b"]);
         assert_eq!(lines("a\n\nb\r\n"), [b"a".as_slice(), b"", b"b\r"]);
@@ -134,7 +138,7 @@ mod tests {
 
     #[test]
     fn frames_are_records_and_a_half_one_is_refused() {
-        let frames = |bytes: &[u8]| collect(|take| each_frame(&mut { bytes }, take));
+        let frames = |bytes: &[u8]| collect(|on_record| each_frame(&mut { bytes }, on_record));
         assert_eq!(frames(b"\x02\0\0\0ab\0\0\0\0"), (vec![b"ab".to_vec(), Vec::new()], None));
         let (records, error) = frames(b"\x01\0\0\0a\x05\0\0\0bcd");
         assert_eq!(

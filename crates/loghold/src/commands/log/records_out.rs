@@ -1,4 +1,4 @@
-//! Writes records to stdout: as a table for people, as JSON, or as nothing but their bytes.
+//! Writes records to stdout as a table, as JSON, or as raw bytes.
 
 use crate::args::OutputFormat;
 use crate::args::log::PrintArguments;
@@ -13,7 +13,7 @@ use std::io::{self, Write};
 /// How many characters of a record the table shows.
 const SHOWN_CHARS_MAX: usize = 120;
 
-/// Returns the output for records. Fails if they are to be framed in a format that has no frames.
+/// Creates the output writer for records. Fails if `--framed` is used without `-o raw`.
 pub(crate) fn records_out(format: OutputFormat, print: PrintArguments) -> Outcome<Stream> {
     if print.framed && format != OutputFormat::Raw {
         return Err(Failure::usage("--framed is about bytes alone").hint("add -o raw"));
@@ -21,16 +21,17 @@ pub(crate) fn records_out(format: OutputFormat, print: PrintArguments) -> Outcom
     Ok(Stream::new(format))
 }
 
-/// Prints a record. `is_single` means that it alone was requested, by its id: in raw format, exactly its bytes
-/// are written.
+/// Prints a record. `is_single` means that only this record was requested, by its id: the raw format then writes
+/// exactly its bytes, without a line feed.
 pub(crate) fn print_record(
     out: &mut Stream,
     record: &Record,
     print: PrintArguments,
     is_single: bool,
 ) -> Outcome<()> {
-    let (id, bytes, is_raw) =
-        (record.id, Envelope::value_of(record.type_no, &record.bytes), out.format == OutputFormat::Raw);
+    let id = record.id;
+    let bytes = Envelope::value_of(record.type_no, &record.bytes);
+    let is_raw = out.format == OutputFormat::Raw;
     if print.ids {
         return out.write(|| id.get(), |out, _| writeln!(out, "{id}"));
     }
@@ -46,7 +47,9 @@ pub(crate) fn print_record(
             writeln!(out, "{:>10}  {:>10}  {:<27}  {:>8}  RECORD", "ID", "TYPE", "TIME", "BYTES")?;
         }
         let time = record.appended_at.map_or_else(|| "-".to_string(), show_time);
-        let (id, type_no, len) = (id.get(), record.type_no.0, bytes.len());
+        let id = id.get();
+        let type_no = record.type_no.0;
+        let len = bytes.len();
         writeln!(out, "{id:>10}  {type_no:>10}  {time:<27}  {len:>8}  {}", shown(bytes))
     };
     out.write(|| report(record), text)

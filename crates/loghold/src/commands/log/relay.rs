@@ -1,4 +1,5 @@
-//! `loghold log relay` and `loghold log replica`: a log on more than one machine.
+//! `loghold log relay`, `replica` and `take-over`: replicate a log to other machines through NATS JetStream, and fail
+//! over to a replica.
 
 use std::path::Path;
 
@@ -29,7 +30,7 @@ fn open_replica(
     settings: &Settings,
 ) -> Outcome<Replica> {
     let options = Options { create, record_bytes_max: RECORD_BYTES_MAX, ..Options::default() };
-    // A replica never creates the stream, so the number of servers does not count.
+    // A replica never creates the JetStream stream, so the replication factor is irrelevant.
     Ok(Replica { log: Log::open_follower(dir, options)?, cluster: cluster(stream, 1, settings) })
 }
 
@@ -40,8 +41,9 @@ pub(super) fn replica(context: &Context, arguments: &StreamArguments, settings: 
 pub(super) fn take_over(context: &Context, stream: &StreamArguments, settings: &Settings) -> Outcome<Exit> {
     let mut replica = open_replica(context.dir()?, Create::Never, stream, settings)?;
     until_stopped(async move {
-        let (first, name) = (replica.take_over().await? + 1, &stream.stream);
-        // The log keeps its records for the relay, and sealers wait for it, before it has started.
+        let first = replica.take_over().await? + 1;
+        let name = &stream.stream;
+        // Register the relay's consumer now, so that trims and sealers wait for the relay even before it first starts.
         let confirmed = TransId::new(first - 1);
         open_consumer(replica.log.reader(), RELAY, Role::Relay)?.reset(confirmed)?;
         let advice = "append to it, and keep `loghold log relay` running";
@@ -53,7 +55,10 @@ pub(super) fn take_over(context: &Context, stream: &StreamArguments, settings: &
 /// Runs `work` until it ends or a signal arrives.
 fn until_stopped<T>(work: impl Future<Output = Result<T, Error>>) -> Outcome<Exit> {
     let runtime = runtime_with_threads(1, "worker")?;
-    run_until_stopped(runtime, Until::default(), async { work.await.map(|_| Exit::Done).map_err(failure) })
+    run_until_stopped(runtime, Until::default(), async {
+        work.await.map_err(failure)?;
+        Ok(Exit::Done)
+    })
 }
 
 fn cluster(arguments: &StreamArguments, replicas: u8, settings: &Settings) -> Cluster {

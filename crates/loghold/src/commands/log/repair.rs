@@ -18,15 +18,20 @@ struct Step {
 pub(crate) fn run(context: &Context, arguments: &RepairArguments) -> Outcome<Exit> {
     let disk = context.disk()?;
     let findings = check_on(&disk)?;
-    let whole = plan_repair(disk.root(), &findings)?;
-    let plan = if arguments.give_up { whole.clone() } else { whole.clone().without_giving_up() };
+    let full_plan = plan_repair(disk.root(), &findings)?;
+    let plan = if arguments.give_up { full_plan.clone() } else { full_plan.clone().without_giving_up() };
     let repaired = if arguments.yes { Some(repair(disk.root(), &plan)?) } else { None };
     let state = if arguments.yes { "done" } else { "planned" };
-    let held_back = whole.actions.iter().filter(|action| !plan.actions.contains(action));
-    let steps = plan.actions.iter().map(|action| (state, action.to_string()));
-    let steps = steps.chain(held_back.map(|action| ("needs --give-up", action.to_string())));
-    let steps = steps.chain(whole.unmendable.iter().map(|finding| ("cannot be mended", finding.to_string())));
-    let steps: Vec<Step> = steps.map(|(state, what)| Step { state, what }).collect();
+    let mut steps = Vec::new();
+    for action in &plan.actions {
+        steps.push(Step { state, what: action.to_string() });
+    }
+    for action in full_plan.actions.iter().filter(|action| !plan.actions.contains(action)) {
+        steps.push(Step { state: "needs --give-up", what: action.to_string() });
+    }
+    for finding in &full_plan.unmendable {
+        steps.push(Step { state: "cannot be mended", what: finding.to_string() });
+    }
     print_rows(context.format, &["STATE", "WHAT"], &steps, |step| {
         vec![step.state.to_string(), step.what.clone()]
     })?;
@@ -35,7 +40,7 @@ pub(crate) fn run(context: &Context, arguments: &RepairArguments) -> Outcome<Exi
             context.notes.say("nothing has to be mended");
             return Ok(Exit::Done);
         }
-        context.notes.say(match (plan.actions.is_empty(), whole.actions.is_empty()) {
+        context.notes.say(match (plan.actions.is_empty(), full_plan.actions.is_empty()) {
             (false, _) => "nothing was changed: make a backup of the directory, then add --yes to repair it",
             (true, false) => {
                 "nothing was changed: make a backup of the directory first; --give-up --yes removes unreadable records for ever"

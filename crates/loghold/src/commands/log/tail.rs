@@ -1,6 +1,6 @@
-//! `loghold log tail`: prints the last records and then new ones, for people, pipes and named consumers.
+//! `loghold log tail`: prints the last records of a log and follows new ones, optionally as a named consumer.
 //!
-//! A consumer that is killed gets the records again that it has not committed.
+//! Delivery to a consumer is at least once: after a crash, it receives its uncommitted records again.
 
 use std::io::{IsTerminal, stdout};
 use std::ops::Range;
@@ -21,30 +21,31 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop::Stop;
 use crate::terminal::output::Stream;
 
-/// The most records that a consumer commits at once.
+/// The maximum number of records that a consumer commits at once.
 const BATCH_RECORDS_MAX: usize = 1000;
 
 /// How many of the last records are printed by default.
 const LINES: u64 = 10;
 
-/// How long a wait may last before the command checks whether it has to stop.
+/// The longest that a read blocks before the command checks for a stop signal.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 pub(crate) fn run(context: &Context, arguments: &TailArguments) -> Outcome<Exit> {
     let out = records_out(context.format, arguments.print)?;
-    let (reader, trouble) = (context.reader()?, Trouble::new(context.notes.clone()));
-    let mut tailing = Tailing { context, arguments, reader, out, trouble, count: 0 };
-    let ended = match &arguments.consumer {
+    let reader = context.reader()?;
+    let trouble = Trouble::new(context.notes.clone());
+    let mut tail = Tailing { context, arguments, reader, out, trouble, count: 0 };
+    let result = match &arguments.consumer {
         Some(name) => {
-            let mut consumer = tailing.reader.consumer(name).map_err(|error| of_consumer(name, error))?;
-            tailing.start(&mut consumer)?;
-            tailing.take_next(Source::Consumer(&mut consumer), &Stop::listen_beside_reader(|_| {})?)
+            let mut consumer = tail.reader.consumer(name).map_err(|error| of_consumer(name, error))?;
+            tail.start(&mut consumer)?;
+            tail.take_next(Source::Consumer(&mut consumer), &Stop::listen_beside_reader(|_| {})?)
         }
-        None => tailing.print_last(),
+        None => tail.print_last(),
     };
-    tailing.out.end()?;
-    match ended? {
-        Exit::Done => tailing.trouble.outcome(),
+    tail.out.end()?;
+    match result? {
+        Exit::Done => tail.trouble.outcome(),
         exit => Ok(exit),
     }
 }
@@ -56,7 +57,7 @@ enum Source<'a> {
 }
 
 impl Source<'_> {
-    /// Returns the next records, or none if none comes in time.
+    /// Returns the next records, or an empty list if none arrives within `wait`.
     fn next(&mut self, records_max: usize, wait: Duration) -> Result<Vec<Record>, Error> {
         match self {
             Source::Log(follow) => Ok(follow.next_within(wait)?.into_iter().collect()),
@@ -65,7 +66,7 @@ impl Source<'_> {
     }
 }
 
-/// Returns the record after which a consumer continues.
+/// Formats a consumer's committed position for a message.
 fn position_of(consumer: &Consumer) -> String {
     consumer.position().map_or_else(|| "the beginning".to_owned(), |id| id.to_string())
 }
@@ -81,9 +82,11 @@ struct Tailing<'a> {
 }
 
 impl Tailing<'_> {
-    /// Lets a new consumer begin where the arguments say, and reports when a record will count as done.
+    /// Positions a new consumer as the arguments say. Also prints notes on the commit semantics, and on a position that
+    /// was reset.
     fn start(&self, consumer: &mut Consumer) -> Outcome<()> {
-        let (notes, name) = (self.context.notes.clone(), consumer.name().to_owned());
+        let notes = self.context.notes.clone();
+        let name = consumer.name().to_owned();
         let TailArguments { lines, from, since, exec, .. } = self.arguments;
         let has_start = lines.is_some() || from.is_some() || since.is_some();
         if has_start && consumer.is_new() {
@@ -107,21 +110,21 @@ impl Tailing<'_> {
         Ok(())
     }
 
-    /// Prints records from the last ones or a given one on, and then new ones if requested.
+    /// Prints the existing records from the start position on, and then follows the log if requested.
     fn print_last(&mut self) -> Outcome<Exit> {
         let next = self.reader.next_id();
         let from = self.begin(next)?;
         if from > next {
-            let what = if self.arguments.follow { "waiting for it" } else { "-f waits for it" };
+            let advice = if self.arguments.follow { "waiting for it" } else { "-f waits for it" };
             self.context
                 .notes
-                .say(&format!("record {from} is not there yet, the next one is {next}: {what}"));
+                .say(&format!("record {from} is not there yet, the next one is {next}: {advice}"));
         }
         if !self.arguments.follow {
             self.print_there(from..next, None)?;
             return Ok(Exit::Done);
         }
-        // Created before anything is read, so that it reports rollbacks in the meantime.
+        // Create the follower before reading anything, so that it also reports rollbacks that happen during the scan.
         let mut follow = self.reader.follow(from.max(next));
         let stop = Stop::listen_beside_reader(|_| {})?;
         self.print_there(from..next, Some(&stop))?;
@@ -139,11 +142,11 @@ impl Tailing<'_> {
             return Ok(first.map_or(next, |first| first.min(next)));
         }
         let count = arguments.lines.unwrap_or(LINES);
-        let last = last_of_types(&self.reader, 0..next.get(), (&arguments.types, count));
+        let last = last_of_types(&self.reader, 0..next.get(), &arguments.types, count);
         Ok(TransId::new(last.start).unwrap_or(next))
     }
 
-    /// Prints records that are already in the log. The index finds them by their types.
+    /// Prints records that are already in the log, using the index to filter them by type.
     fn print_there(&mut self, ids: Range<TransId>, stop: Option<&Stop>) -> Outcome<()> {
         for record in self.reader.scan(ids).types(self.arguments.types.iter().copied()) {
             if self.is_enough() || stop.is_some_and(|stop| stop.exit().is_some()) {
@@ -162,16 +165,18 @@ impl Tailing<'_> {
         print_record(&mut self.out, record, self.arguments.print, false)
     }
 
-    /// Prints or processes the next records, until there are enough. A consumer commits them.
+    /// Prints or processes new records until `--max`, the timeout or a signal ends the loop. A consumer commits its
+    /// position after each batch.
     fn take_next(&mut self, mut source: Source<'_>, stop: &Stop) -> Outcome<Exit> {
         let TailArguments { follow, timeout, exec, batch, .. } = self.arguments;
         let records_max = if exec.is_some() { usize::from(*batch) } else { BATCH_RECORDS_MAX };
         let clock = Clock::system();
-        let (mut came, mut is_idle) = (clock.monotonic(), false);
+        let mut last_record_at = clock.monotonic();
+        let mut is_idle = false;
         while !self.is_enough() {
-            let silence = clock.monotonic().saturating_sub(came);
-            let left = timeout.map_or(LOOK_EVERY, |timeout| timeout.saturating_sub(silence));
-            let wait = if is_idle { left.min(LOOK_EVERY) } else { Duration::ZERO };
+            let idle_for = clock.monotonic().saturating_sub(last_record_at);
+            let remaining = timeout.map_or(LOOK_EVERY, |timeout| timeout.saturating_sub(idle_for));
+            let wait = if is_idle { remaining.min(LOOK_EVERY) } else { Duration::ZERO };
             let records = match source.next(records_max, wait) {
                 Ok(records) => records,
                 Err(error @ Error::RolledBack { .. }) => {
@@ -184,7 +189,7 @@ impl Tailing<'_> {
                 }
             };
             if let Some(exit) = stop.exit() {
-                // The last batch was not printed, so it is not committed.
+                // This batch was not printed, so it must not be committed.
                 return Ok(exit);
             }
             is_idle = records.is_empty();
@@ -192,20 +197,20 @@ impl Tailing<'_> {
                 if !follow {
                     return Ok(Exit::Done);
                 }
-                // If nobody reads stdout any more, `stop` reports it.
+                // Ignore the error: `stop` reports a closed stdout.
                 drop(self.out.flush());
             }
-            let before = self.count;
-            let done = self.take(&records)?;
-            if self.count > before {
-                came = clock.monotonic();
-            } else if let Some(timeout) = timeout.filter(|timeout| silence >= *timeout) {
+            let count_before = self.count;
+            let last_processed = self.take(&records)?;
+            if self.count > count_before {
+                last_record_at = clock.monotonic();
+            } else if let Some(timeout) = timeout.filter(|timeout| idle_for >= *timeout) {
                 let message = format!("no record came for {}", show_duration(timeout));
                 return Err(Failure::new(Exit::TimedOut, message));
             }
-            if let (Source::Consumer(consumer), Some(done)) = (&mut source, done) {
+            if let (Source::Consumer(consumer), Some(last_processed)) = (&mut source, last_processed) {
                 self.out.flush()?;
-                match consumer.commit(done) {
+                match consumer.commit(last_processed) {
                     // If these records were rolled back in the meantime, the next batch reports it.
                     Ok(()) | Err(Error::BeyondEnd { .. }) => {}
                     Err(error) => return Err(of_consumer(consumer.name(), error)),
@@ -215,31 +220,31 @@ impl Tailing<'_> {
         Ok(Exit::Done)
     }
 
-    /// Prints or processes records until there are enough. Returns the last one that the consumer is done
-    /// with.
+    /// Prints or processes a batch, up to `--max` records in total. Returns the id that a consumer can commit.
     fn take(&mut self, records: &[Record]) -> Outcome<Option<TransId>> {
-        let (mut done, mut work) = (None, Vec::new());
+        let mut last_processed = None;
+        let mut exec_batch = Vec::new();
         for record in records {
             if self.is_wanted(record.type_no) {
                 if self.arguments.exec.is_some() {
-                    work.push(record);
+                    exec_batch.push(record);
                     self.count += 1;
                 } else {
                     self.write(record)?;
                 }
             }
-            done = Some(record.id);
+            last_processed = Some(record.id);
             if self.is_enough() {
                 break;
             }
         }
         if let Some(command) = &self.arguments.exec {
-            exec(command, &work, self.context.format, self.arguments.print)?;
+            exec(command, &exec_batch, self.context.format, self.arguments.print)?;
         }
-        Ok(done)
+        Ok(last_processed)
     }
 
-    /// Returns whether as many records were printed as requested.
+    /// Returns whether `--max` records have been printed or processed.
     fn is_enough(&self) -> bool {
         self.arguments.max.is_some_and(|max| self.count >= max)
     }
@@ -249,10 +254,11 @@ impl Tailing<'_> {
     }
 }
 
-/// Runs a shell command with these records on its stdin, and waits until it ends. Its exit code says whether
-/// they are done.
+/// Runs the `--exec` shell command with these records on its stdin, and waits for it. The records count as processed
+/// only if it succeeds.
 fn exec(command: &str, records: &[&Record], format: OutputFormat, print: PrintArguments) -> Outcome<()> {
-    let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
+    let Some(first) = records.first() else { return Ok(()) };
+    let last = records.last().unwrap_or(first);
     let mut child = Command::new("sh")
         .args(["-c", command])
         .env("LOGHOLD_ID", first.id.to_string())
@@ -260,7 +266,7 @@ fn exec(command: &str, records: &[&Record], format: OutputFormat, print: PrintAr
         .spawn()
         .map_err(|error| Failure::io("running `sh`", &error))?;
     if let Some(stdin) = child.stdin.take() {
-        // The table format is only for people.
+        // The table format is meant for humans, so the command gets raw records instead.
         let format = if format == OutputFormat::Table { OutputFormat::Raw } else { format };
         let mut out = Stream::to(stdin, format);
         let mut records = records.iter();
@@ -273,15 +279,15 @@ fn exec(command: &str, records: &[&Record], format: OutputFormat, print: PrintAr
             return Err(failure);
         }
     }
-    let ended = child.wait().map_err(|error| Failure::io("waiting for the command", &error))?;
-    if ended.success() {
+    let status = child.wait().map_err(|error| Failure::io("waiting for the command", &error))?;
+    if status.success() {
         return Ok(());
     }
-    let which = if records.len() == 1 {
+    let ids = if records.len() == 1 {
         format!("record {}", first.id)
     } else {
         format!("records {} to {}", first.id, last.id)
     };
-    Err(Failure::new(Exit::Error, format!("the command failed on {which}: {ended}"))
+    Err(Failure::new(Exit::Error, format!("the command failed on {ids}: {status}"))
         .hint("the consumer begins there when it is run again"))
 }

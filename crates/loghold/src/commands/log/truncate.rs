@@ -10,7 +10,7 @@ use crate::process::exit::{Exit, Failure, Outcome};
 
 pub(crate) fn run(context: &Context, arguments: TruncateArguments) -> Outcome<Exit> {
     let options = Options { create: Create::Never, ..Options::default() };
-    // A log that follows one on another machine can be truncated, too.
+    // Open the log as a follower, so that a replica's log can be truncated too.
     let log = match context.open(&options, Log::open_follower) {
         Err(failure) if failure.exit == Exit::Locked => {
             let served = context.served()?.ok_or(failure)?;

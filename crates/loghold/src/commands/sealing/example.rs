@@ -1,4 +1,5 @@
-//! `loghold seal --example`: prints a plan whose table shapes itself, and how to look at the given log with it.
+//! `loghold seal --example`: prints an example plan that uses schema inference, and the command to preview the given
+//! log with it.
 
 use std::path::Path;
 
@@ -8,32 +9,41 @@ use url::Url;
 
 use crate::process::exit::{Failure, Outcome};
 
-/// A proposal looks at no more records.
+/// The number of records that are sampled to propose a plan.
 const RECORDS_MAX: usize = 4;
 
-/// Returns the text of a plan whose store is a directory in the current one.
+/// Returns an example plan as TOML. Its store is the directory `store` in the working directory.
 pub(super) fn example(log: Option<&Path>) -> Outcome<String> {
     let store = std::path::absolute("store").map_err(|error| Failure::io("the present directory", &error))?;
     let store = Url::from_file_path(store)
         .map_err(|()| Failure::usage("the present directory cannot be written as a URL"))?;
-    let records = log.map(first_records).transpose()?.unwrap_or_default();
+    let records = match log {
+        Some(log) => first_records(log)?,
+        None => Vec::new(),
+    };
     let proposal = Proposal::of(&records);
-    let (text, blocks) = (proposal.to_toml(store.as_str()), proposal.first_blocks());
-    let Some(log) = log.filter(|_| !records.is_empty()) else { return Ok(text) };
-    let (first, last, log) = (blocks.start(), blocks.end(), log_option(log));
+    let text = proposal.to_toml(store.as_str());
+    let blocks = proposal.first_blocks();
+    let Some(log) = log else { return Ok(text) };
+    if records.is_empty() {
+        return Ok(text);
+    }
+    let first = blocks.start();
+    let last = blocks.end();
+    let log = log_option(log);
     Ok(format!(
         "{text}\n# Records to look at before anything is sealed:\n# loghold read --plan plan.toml{log} {first}..={last}\n"
     ))
 }
 
-/// Returns the option that the next command needs to find the log, unless the environment names it.
+/// Returns the `--log` option for the suggested command, or an empty string if `LOGHOLD_LOG` already names the log.
 fn log_option(log: &Path) -> String {
     if std::env::var_os("LOGHOLD_LOG").is_some_and(|dir| Path::new(&dir) == log) {
         return String::new();
     }
-    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+=@%".contains(letter);
-    let plain = log.to_str().filter(|text| text.chars().all(is_plain));
-    format!(" --log {}", plain.unwrap_or("DIR"))
+    let is_shell_safe = |letter: char| letter.is_alphanumeric() || "/._-+=@%".contains(letter);
+    let safe_path = log.to_str().filter(|text| text.chars().all(is_shell_safe));
+    format!(" --log {}", safe_path.unwrap_or("DIR"))
 }
 
 /// Returns the first records of a log. Another program may write to the log at the same time.
@@ -43,7 +53,7 @@ fn first_records(log: &Path) -> Outcome<Vec<Record>> {
         Err(Error::NotALog { .. }) => return Ok(Vec::new()),
         reader => reader?,
     };
-    // Damaged and trimmed records are left out. Sealing reports them.
+    // Skip corrupt and trimmed records. The sealer reports them later.
     let records = reader.scan(reader.first_id()..).take(RECORDS_MAX);
     let records = records.filter(|record| !matches!(record, Err(Error::Corrupt(_) | Error::Trimmed { .. })));
     Ok(records.collect::<Result<_, _>>()?)

@@ -1,4 +1,5 @@
-//! `loghold find`: shows where the records of a block are: in a sealed chunk, or still in the log.
+//! `loghold find`: shows where the records of a block are: in a sealed chunk, or in the head (the unsealed records of
+//! the log).
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::text::block_range::parse_block;
 
 const HEADINGS: [&str; 4] = ["BLOCK", "PLACE", "RECORDS", "PATH"];
 
-/// Its fields are an interface.
+/// The location of a block. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct Found {
     block: u64,
@@ -26,13 +27,16 @@ struct Found {
     place: &'static str,
     chunk: Option<String>,
     path: Option<String>,
-    /// The records of the whole chunk, or those of the block in the log.
+    /// The id range of the whole chunk, or of the block's records if they are unsealed.
     first_transid: u64,
     last_transid: u64,
 }
 
 pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> Outcome<Exit> {
-    let plan = arguments.unsealed.plan.as_deref().map(read_plan).transpose()?;
+    let plan = match &arguments.unsealed.plan {
+        Some(path) => Some(read_plan(path)?),
+        None => None,
+    };
     let (url, block) = named(&arguments.words, plan.as_ref(), "BLOCK")?;
     let block = parse_block(block).map_err(Failure::usage)?;
     if plan.is_none() {
@@ -42,12 +46,15 @@ pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> Outcome<Exi
     let log = log_behind(arguments.unsealed.log.as_ref(), plan.as_ref())?;
     let or_log = if log.is_some() { " or in the log" } else { "; --plan and --log look in the log as well" };
     let mut found = in_chunk(&store, block)?;
-    if let Some(head) = plan.zip(log).filter(|_| found.is_none()) {
-        found = in_head(&store, head, block)?;
+    if let Some(plan) = plan
+        && let Some(log) = log
+        && found.is_none()
+    {
+        found = in_head(&store, plan, log, block)?;
     }
     let Some(found) = found else {
-        let nowhere = format!("no record of block {block} is in a chunk{or_log}");
-        return Err(Failure::new(Exit::NotFound, nowhere));
+        let message = format!("no record of block {block} is in a chunk{or_log}");
+        return Err(Failure::new(Exit::NotFound, message));
     };
     print_rows(settings.format, &HEADINGS, &[found], Found::cells)
 }
@@ -60,7 +67,7 @@ fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
     }
     let covers = |first: u64, last: u64| (first..=last).contains(&block);
     let chunk = chain.live().into_iter().find(|chunk| covers(chunk.first_block, chunk.last_block));
-    // Block numbers may have gaps. The range of a chunk can include some.
+    // Block numbers need not be contiguous, so a chunk's range can cover blocks that it does not contain.
     let chunk = chunk.filter(|chunk| !chunk.gaps.iter().any(|[first, last]| covers(*first, *last)));
     Ok(chunk.map(|chunk| Found {
         block,
@@ -72,8 +79,8 @@ fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
     }))
 }
 
-fn in_head(store: &Store, head: (Plan, Reader), block: u64) -> Outcome<Option<Found>> {
-    let mut reading = Reading::new(store, Some(head), block..block.saturating_add(1));
+fn in_head(store: &Store, plan: Plan, log: Reader, block: u64) -> Outcome<Option<Found>> {
+    let mut reading = Reading::new(store, Some((plan, log)), block..block.saturating_add(1));
     let mut ids: Option<(TransId, TransId)> = None;
     while let Some(line) = reading.next_within(Duration::ZERO)? {
         if let Line::Record { record: rtrans::Record { id, .. }, .. } | Line::Row { id, .. } = line {

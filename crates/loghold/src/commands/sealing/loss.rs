@@ -1,4 +1,5 @@
-//! `loghold store accept-loss` and `store accept-clock`: a person says that what has happened to a store is to stand.
+//! `loghold store accept-loss` and `store accept-clock`: let an operator acknowledge data loss in a store, or a forward
+//! jump of the clock.
 
 use host::Clock;
 use sealer::{Error, Loss, accept_clock, accept_loss};
@@ -10,7 +11,7 @@ use crate::process::store_dir::expect_store;
 use crate::reports::loss::LossReport;
 use crate::terminal::output::print_object;
 
-/// Its fields are an interface.
+/// The output of `accept-clock`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct ClockReport<'a> {
     url: &'a str,
@@ -24,12 +25,13 @@ pub(super) fn accept(url: &str, settings: &Settings) -> Outcome<Exit> {
 
 pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
-    let look = || Ok(LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?));
-    let found = look()?;
-    if found.is_empty() {
-        return found.print(settings.format);
+    let find_loss = || Ok(LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?));
+    let report = find_loss()?;
+    if report.is_empty() {
+        return report.print(settings.format);
     }
-    found.confirm(look).and_then(|()| accept(url, settings))
+    report.confirm(find_loss)?;
+    accept(url, settings)
 }
 
 fn failure(error: Error) -> Failure {
@@ -44,7 +46,9 @@ fn failure(error: Error) -> Failure {
 pub(super) fn trust_clock(url: &str, settings: &Settings) -> Outcome<Exit> {
     expect_store(url)?;
     let store = settings.store(url)?;
-    store.dataset()?.ok_or_else(|| Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")))?;
+    if store.dataset()?.is_none() {
+        return Err(Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")));
+    }
     accept_clock(&store)?;
     let state = "the rows that are too old by the clock expire within an hour".to_owned();
     print_object(settings.format, &ClockReport { url }, || vec![("accepted", state)])

@@ -1,4 +1,4 @@
-//! `loghold seal`, `find`, `read` and `store`: make chunks from a log, and read both as one sequence.
+//! `loghold seal`, `find`, `read` and `store`: seal a log into chunks, and read chunks and log as one sequence.
 
 mod example;
 pub(crate) mod find;
@@ -17,27 +17,39 @@ use rtrans::Reader;
 use sealer::{Error, Plan, Store};
 use std::path::PathBuf;
 
-/// Opens the log that the chunks come from: the one that is named, or, if there is a plan, the one in the
-/// environment.
-pub(crate) fn log_behind(named: Option<&PathBuf>, plan: Option<&Plan>) -> Outcome<Option<Reader>> {
-    let dir = named.cloned().or_else(|| plan.and_then(|_| log_of_environment()));
-    Ok(dir.map(Reader::open).transpose().map_err(Error::from)?)
+/// Opens the log that the chunks are sealed from: the one in `--log`, or else the one in `LOGHOLD_LOG` if there is a
+/// plan.
+pub(crate) fn log_behind(log_option: Option<&PathBuf>, plan: Option<&Plan>) -> Outcome<Option<Reader>> {
+    let dir = match log_option {
+        Some(dir) => Some(dir.clone()),
+        None if plan.is_some() => log_of_environment(),
+        None => None,
+    };
+    let Some(dir) = dir else { return Ok(None) };
+    Ok(Some(Reader::open(dir).map_err(Error::from)?))
 }
 
-/// Opens the store at a URL. If it is a directory that does not exist, it counts as empty, and is not
-/// created.
+/// Opens the store at a URL for reading. A local directory that does not exist counts as empty, and is not created.
 fn store_to_read(url: &str, settings: &Settings) -> Result<Store, Error> {
     if missing_dir(url).is_some() { Store::open_to_read(url) } else { settings.store(url) }
 }
 
-/// Returns the URL of the store, and the last word. The words are `URL WORD`, or only `WORD` if a plan names
-/// the store.
-fn named<'a>(words: &'a [String], plan: Option<&'a Plan>, word: &str) -> Outcome<(&'a str, &'a str)> {
-    match (words, plan) {
-        ([last], Some(plan)) => Ok((&plan.store, last)),
-        ([url, last], None) => Ok((url, last)),
-        ([], Some(_)) => Err(Failure::usage(format!("{word} is missing: the plan names the store alone"))),
+/// Splits the positional arguments into the store's URL and the operand. They are `URL OPERAND`, or only `OPERAND` if a
+/// plan names the store. `operand_name` is used in error messages.
+fn named<'a>(
+    positionals: &'a [String],
+    plan: Option<&'a Plan>,
+    operand_name: &str,
+) -> Outcome<(&'a str, &'a str)> {
+    match (positionals, plan) {
+        ([operand], Some(plan)) => Ok((&plan.store, operand)),
+        ([url, operand], None) => Ok((url, operand)),
+        ([], Some(_)) => {
+            Err(Failure::usage(format!("{operand_name} is missing: the plan names the store alone")))
+        }
         ([_, _], Some(_)) => Err(Failure::usage("a URL and --plan: the plan names the store already")),
-        _ => Err(Failure::usage(format!("name the store: URL {word}, or --plan FILE {word}"))),
+        _ => {
+            Err(Failure::usage(format!("name the store: URL {operand_name}, or --plan FILE {operand_name}")))
+        }
     }
 }

@@ -22,8 +22,7 @@ use crate::terminal::notes::Notes;
 use crate::terminal::output::Stream;
 use crate::text::block_range::{parse_block_range_from, show_block_ranges};
 
-/// How long a wait may last before the command checks whether it has to stop. A new record ends the wait at
-/// once.
+/// The longest that a read blocks before the command checks for a stop signal. A new record ends the wait immediately.
 const WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<Exit> {
@@ -32,8 +31,7 @@ pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> Outcome
     let mut out = Stream::new(if format == OutputFormat::Table { OutputFormat::Jsonl } else { format });
     let stop = Stop::listen_beside_reader(|_| {})?;
     while stop.exit().is_none() {
-        // Existing records are read without a pause. Before the command waits for more, it flushes the
-        // output.
+        // Read available records without blocking, and flush the output before waiting for more.
         let line = match reading.next_within(Duration::ZERO)? {
             Some(line) => Some(line),
             None if arguments.follow && !reading.is_done() => {
@@ -52,7 +50,10 @@ pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> Outcome
 }
 
 fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading, Range<u64>)> {
-    let plan = arguments.unsealed.plan.as_deref().map(read_plan).transpose()?;
+    let plan = match &arguments.unsealed.plan {
+        Some(path) => Some(read_plan(path)?),
+        None => None,
+    };
     let (url, range) = named(&arguments.words, plan.as_ref(), "RANGE")?;
     let blocks = parse_block_range_from(range).map_err(Failure::usage)?;
     if plan.is_none() {
@@ -70,8 +71,8 @@ fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading,
     Ok((Reading::new(&store, plan.zip(log), blocks.clone()), blocks))
 }
 
-/// Takes chunks from the hold, if there is one, to save requests. The store has all chunks, so it does no
-/// harm if the hold does not exist yet or cannot be read.
+/// Makes the store read chunks from the hold (the local chunk cache), if one is configured, to save requests. The store
+/// has every chunk, so a missing or unreadable hold is not an error.
 fn beside_hold(store: Store, settings: &Settings) -> Store {
     if settings.data_dirs().is_empty() {
         return store;
@@ -91,37 +92,37 @@ fn beside_hold(store: Store, settings: &Settings) -> Store {
 /// Reports which blocks were printed. Returns [`Exit::Incomplete`] if these are fewer than requested.
 fn account(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exit {
     let Covered { first, last, lines, gaps, lost } = reading.covered();
-    let whole =
+    let is_complete =
         reading.is_done() || blocks.end == u64::MAX || last.is_some_and(|last| last + 1 >= blocks.end);
-    let from_to = match (first, last) {
+    let summary = match (first, last) {
         (Some(first), Some(last)) => format!("{lines} lines of blocks {first}..={last}"),
         _ => "no lines".to_string(),
     };
-    let without =
+    let missing =
         if gaps.is_empty() { String::new() } else { format!("; none of {}", show_block_ranges(gaps)) };
-    if !notes.is_quiet() && (!whole || !gaps.is_empty() || notes.is_verbose()) {
-        notes.say(&format!("{from_to}{without}"));
+    if !notes.is_quiet() && (!is_complete || !gaps.is_empty() || notes.is_verbose()) {
+        notes.say(&format!("{summary}{missing}"));
     }
     for (first, last) in lost {
         notes.say(&format!("records {first}..={last} are neither in a chunk nor in the log any more"));
     }
-    if whole && lost.is_empty() { Exit::Done } else { Exit::Incomplete }
+    if is_complete && lost.is_empty() { Exit::Done } else { Exit::Incomplete }
 }
 
-/// Prints a line: as JSON, or only the bytes of its record.
+/// Prints a record, row or rollback as JSON. The raw format prints only a record's value.
 fn print(out: &mut Stream, line: &Line) -> Outcome<()> {
     let bytes = match line {
         Line::Record { record, .. } => sealer::Envelope::value_of(record.type_no, &record.bytes),
         _ if out.format == OutputFormat::Raw => {
-            let what = "bytes alone are printed of records only, and these are rows or a rollback";
-            return Err(Failure::usage(what).hint("use -o jsonl"));
+            let message = "bytes alone are printed of records only, and these are rows or a rollback";
+            return Err(Failure::usage(message).hint("use -o jsonl"));
         }
         _ => b"",
     };
     out.write(|| report(line), |out, _| out.write_all(bytes).and_then(|()| out.write_all(b"\n")))
 }
 
-/// A line as JSON. Its fields are an interface.
+/// Converts a record, row or rollback to JSON. The field names are a stable interface.
 fn report(line: &Line) -> Value {
     match line {
         Line::Record { block, record } => {

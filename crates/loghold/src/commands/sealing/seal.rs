@@ -1,6 +1,6 @@
-//! `loghold seal`: makes chunks from the final records of a log.
+//! `loghold seal`: seals the final records of a log into chunks.
 //!
-//! It may be killed at any moment.
+//! The command is crash-safe: it can be killed at any time.
 
 use super::example::example;
 use crate::args::sealing::SealArguments;
@@ -25,20 +25,22 @@ pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exi
         return print(|out| out.write_all(plan.as_bytes()));
     }
     if arguments.why {
-        let ((plan, _), log) = plan_and_log(arguments)?;
+        let SealInputs { plan, log, .. } = plan_and_log(arguments)?;
         return why::run(&plan, log, settings);
     }
     let mut out = Stream::new(settings.format);
     let exit = seal(arguments, settings, &mut out, &Notes::new(settings))?;
-    out.end().map(|()| exit)
+    out.end()?;
+    Ok(exit)
 }
 
 /// Seals a log, and reports each chunk as soon as it is sealed.
 fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
-    let ((plan, upkeep), log) = plan_and_log(arguments)?;
+    let SealInputs { plan, maintenance, log } = plan_and_log(arguments)?;
     say_of_plan(&plan, notes);
     let mut sealer = open(plan.clone(), log, settings)?;
-    let keeper = upkeep.map(|upkeep| Keeper::new(plan, upkeep, sealer.chain().store(), &Clock::system()));
+    let keeper = maintenance
+        .map(|maintenance| Keeper::new(plan, maintenance, sealer.chain().store(), &Clock::system()));
     if !arguments.force {
         sealer = sealer.questioning_first_chunk();
     }
@@ -49,7 +51,9 @@ fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes:
         follow(&mut sealer, keeper, out, &Stop::listen(|_| {})?, notes)
     } else {
         let exit = once(&mut sealer, out, notes)?;
-        keeper.map_or(Ok(()), |keeper| upkeep::catch_up(keeper, notes))?;
+        if let Some(keeper) = keeper {
+            upkeep::catch_up(keeper, notes)?;
+        }
         if let Some(waiting) = unconfirmed(&Reader::open(log)?)? {
             notes.say(&waiting);
         }
@@ -57,15 +61,24 @@ fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes:
     }
 }
 
-/// Returns the plan and the log. The command line always has both, except with `--example`.
-fn plan_and_log(arguments: &SealArguments) -> Outcome<((Plan, Option<Upkeep>), &Path)> {
+/// The plan file's contents and the log's directory.
+struct SealInputs<'a> {
+    plan: Plan,
+    /// The settings of the keeper (the compactor), if the plan has an `[upkeep]` section.
+    maintenance: Option<Upkeep>,
+    log: &'a Path,
+}
+
+/// Reads the plan file. The argument parser requires `--plan` and `--log`, except with `--example`.
+fn plan_and_log(arguments: &SealArguments) -> Outcome<SealInputs<'_>> {
     let (Some(log), Some(plan)) = (&arguments.log, &arguments.plan) else {
         return Err(Failure::usage("--log and --plan are needed"));
     };
-    Ok((read_plan_with_upkeep(plan)?, log))
+    let (plan, maintenance) = read_plan_with_upkeep(plan)?;
+    Ok(SealInputs { plan, maintenance, log })
 }
 
-/// Reports what a sealer has done.
+/// Prints the result of one sealer step.
 fn tell(sealer: &Sealer, step: &Step, out: &mut Stream, notes: &Notes) -> Outcome<()> {
     match step {
         Step::Sealed(chunk) => {
@@ -80,7 +93,7 @@ fn tell(sealer: &Sealer, step: &Step, out: &mut Stream, notes: &Notes) -> Outcom
     Ok(())
 }
 
-/// Seals all chunks that are ready. Reports each one at once, because the next may fail.
+/// Seals all chunks that are ready. Each is reported immediately, because sealing the next may fail.
 fn once(sealer: &mut Sealer, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
     loop {
         let step = sealer.step()?;
@@ -102,12 +115,19 @@ fn open(plan: Plan, log: &Path, settings: &Settings) -> Outcome<Sealer> {
     } else {
         Source::Reader(Reader::open(log).map_err(Error::from)?)
     };
-    let store = settings.store(&plan.store).inspect_err(|error| {
-        // The log keeps the records until the store can be opened. A mistake in the plan does not make it wait.
-        if let (Error::Store { .. }, Ok(reader)) = (error, Reader::open(log)) {
-            drop(register(&reader, &plan.consumer, Role::Sealer));
+    let store = match settings.store(&plan.store) {
+        Ok(store) => store,
+        Err(error) => {
+            // If the store is unreachable, register the sealer's consumer, so that the log retains its records until
+            // they can be sealed. An invalid plan must not block trimming in this way.
+            if let Ok(reader) = Reader::open(log)
+                && matches!(error, Error::Store { .. })
+            {
+                drop(register(&reader, &plan.consumer, Role::Sealer));
+            }
+            return Err(error.into());
         }
-    })?;
+    };
     Ok(Sealer::open_on(plan, source, &store, &Clock::system())?)
 }
 
@@ -118,22 +138,26 @@ fn follow(
     stop: &Stop,
     notes: &Notes,
 ) -> Outcome<Exit> {
-    let keeping = keeper.map(|keeper| upkeep::start(keeper, notes.clone())).transpose()?;
-    let (mut said, mut last) = (None, LastProblem::default());
-    let tell = |sealer: &Sealer, step: &Result<Step, Error>| {
+    let wake_keeper = match keeper {
+        Some(keeper) => Some(upkeep::start(keeper, notes.clone())?),
+        None => None,
+    };
+    let mut reported_misfit = None;
+    let mut last_problem = LastProblem::default();
+    let on_step = |sealer: &Sealer, step: &Result<Step, Error>| {
         if let Ok(step) = step {
             tell(sealer, step, out, notes)?;
         }
-        if let (Some(keeping), Ok(Step::Sealed(_) | Step::Overtaken)) = (&keeping, step) {
-            let _is_awake_already = keeping.try_send(());
+        if let (Some(wake_keeper), Ok(Step::Sealed(_) | Step::Overtaken)) = (&wake_keeper, step) {
+            let _is_awake_already = wake_keeper.try_send(());
         }
         let first = sealer.unplaced().map(|misfits| misfits.first);
-        if matches!(step, Ok(Step::Waiting { .. })) && first != said {
-            said = first;
+        if matches!(step, Ok(Step::Waiting { .. })) && first != reported_misfit {
+            reported_misfit = first;
             say_misfits(notes, sealer.unplaced(), UNPLACED);
         }
-        last.say(notes, step.as_ref().err().map(|error| format!("{error}; trying again")));
+        last_problem.say(notes, step.as_ref().err().map(|error| format!("{error}; trying again")));
         Ok(())
     };
-    sealer.keep_sealing(tell, || stop.exit())
+    sealer.keep_sealing(on_step, || stop.exit())
 }

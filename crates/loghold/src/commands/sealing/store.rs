@@ -1,4 +1,4 @@
-//! `loghold store`: checks and repairs a store, lets another log continue it, compacts its chunks, and writes its
+//! `loghold store`: checks and repairs a store, attaches a different log to it, compacts its chunks, and writes its
 //! Iceberg metadata.
 
 use chunk_store::Begun;
@@ -21,7 +21,7 @@ use crate::process::store_dir::expect_store;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{print_object, print_rows};
 
-/// The result of a check. Its fields are an interface.
+/// The result of `store check`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct CheckReport {
     url: String,
@@ -41,7 +41,7 @@ struct ProblemReport {
     what: String,
 }
 
-/// The result of a repair. Its fields are an interface.
+/// The result of `store repair`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct RepairReport {
     url: String,
@@ -49,7 +49,7 @@ struct RepairReport {
     set_aside: Option<String>,
 }
 
-/// How a log continues a store. Its fields are an interface.
+/// The result of `store continue`. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct ContinueReport {
     changed: bool,
@@ -81,20 +81,26 @@ pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> Outcome<Exit> 
 
 fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> Outcome<Exit> {
     let others = endpoints.iter().map(|endpoint| settings.store_at(url, Some(endpoint)));
-    let (store, notes) = (settings.store(url)?, Notes::new(settings));
+    let store = settings.store(url)?;
+    let notes = Notes::new(settings);
     let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
     let mut meter = Meter::new(&notes, "checked");
-    let mut look = |store: &_| audit(store, depth, &mut |done, all| meter.show(done, Some(all), String::new));
-    let mut found = look(&store)?;
-    // People give the URL of --store too, which has no file of its own.
-    for folder in if found.manifests == 0 { streams::folders_of_tables(&store)? } else { Vec::new() } {
-        let own = look(&store.below(&folder))?;
-        (found.manifests, found.chunks) = (found.manifests + own.manifests, found.chunks + own.chunks);
-        (found.files, found.bytes) = (found.files + own.files, found.bytes + own.bytes);
-        found.problems.extend(own.problems.into_iter().map(|mut problem| {
-            problem.name = format!("{folder}/{}", problem.name);
-            problem
-        }));
+    let mut audit_store =
+        |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
+    let mut found = audit_store(&store)?;
+    // Users also pass the server's `--store` URL, which has no manifests itself. Check each table below it.
+    if found.manifests == 0 {
+        for folder in streams::folders_of_tables(&store)? {
+            let table = audit_store(&store.below(&folder))?;
+            found.manifests += table.manifests;
+            found.chunks += table.chunks;
+            found.files += table.files;
+            found.bytes += table.bytes;
+            for mut problem in table.problems {
+                problem.name = format!("{folder}/{}", problem.name);
+                found.problems.push(problem);
+            }
+        }
     }
     drop(meter);
     let problems = found.problems.into_iter();
@@ -118,8 +124,8 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     for ProblemReport { name, what } in others {
         notes.say(&format!("{name}: {what}"));
     }
-    let all = counted(report.problems.len(), "problem");
-    Err(Failure::new(Exit::Corrupt, format!("{}: {} (the store has {all})", first.name, first.what))
+    let total = counted(report.problems.len(), "problem");
+    Err(Failure::new(Exit::Corrupt, format!("{}: {} (the store has {total})", first.name, first.what))
         .hint(DAMAGE))
 }
 
@@ -151,11 +157,12 @@ fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
 fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outcome<Exit> {
     let plan = read_plan(&arguments.plan)?;
     let log = Reader::open(&arguments.log).map_err(Error::from)?;
-    let mut how = Continuation::default();
-    (how.from, how.accepts_loss) = (arguments.from.and_then(TransId::new), arguments.force);
+    let mut options = Continuation::default();
+    options.from = arguments.from.and_then(TransId::new);
+    options.accepts_loss = arguments.force;
     let store = store_to_read(&plan.store, settings)?;
     let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, first_late, .. } =
-        continue_store(&plan, &log, &store, how).map_err(not_continued)?;
+        continue_store(&plan, &log, &store, options).map_err(not_continued)?;
     if let Some(id) = first_late {
         Notes::new(settings).say(&format!(
             "record {id} names a block that is sealed already: it goes to _rejected.parquet, as do all records before the first new block"
@@ -176,10 +183,12 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outc
         };
         let numbers =
             format!("record {first_in_log} of the log has the transid {first_in_store} in the tables");
-        let lost = lost.map(|(first, last)| ("lost", format!("records {first} to {last} of the log")));
-        let lines =
-            [("state", state.to_owned()), ("next", numbers), ("unsealed", counted(unsealed, "record"))];
-        lines.into_iter().chain(lost).collect()
+        let mut lines =
+            vec![("state", state.to_owned()), ("next", numbers), ("unsealed", counted(unsealed, "record"))];
+        if let Some((first, last)) = lost {
+            lines.push(("lost", format!("records {first} to {last} of the log")));
+        }
+        lines
     })
 }
 
@@ -213,11 +222,13 @@ fn describe(url: &str, settings: &Settings) -> Outcome<Exit> {
 }
 
 fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Exit> {
-    let (plan, notes) = (read_plan(&arguments.plan)?, Notes::new(settings));
+    let plan = read_plan(&arguments.plan)?;
+    let notes = Notes::new(settings);
     let store = store_to_read(&plan.store, settings)?;
     let chunks_min = usize::try_from(arguments.chunks_min).unwrap_or(usize::MAX);
-    let (limits, mut reports) = (Compaction { bytes_max: arguments.bytes_max, chunks_min }, Vec::new());
-    let ended = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
+    let limits = Compaction { bytes_max: arguments.bytes_max, chunks_min };
+    let mut reports = Vec::new();
+    let result = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
         Compacted::Merged(chunk) => reports.push(ChunkReport::new(&chunk)),
         Compacted::Overtaken(blocks) => {
             notes.say(&format!(
@@ -226,9 +237,10 @@ fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Ex
         }
         _ => {}
     });
-    // The chunks that were merged before a failure stay, so they are shown too.
-    if ended.is_ok() || !reports.is_empty() {
+    // Compactions that finished before an error are committed, so print them too.
+    if result.is_ok() || !reports.is_empty() {
         print_rows(settings.format, &CHUNK_HEADINGS, &reports, ChunkReport::cells)?;
     }
-    Ok(ended.map(|()| Exit::Done)?)
+    result?;
+    Ok(Exit::Done)
 }

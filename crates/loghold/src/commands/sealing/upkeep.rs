@@ -1,4 +1,5 @@
-//! Runs the keeper of `loghold seal`, if its plan has `[upkeep]`.
+//! Runs the keeper (the compactor, which also enforces retention) for `loghold seal`, if the plan has an `[upkeep]`
+//! section.
 
 use crate::plans::messages::upkeep_failed;
 use crate::process::exit::Outcome;
@@ -10,28 +11,30 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 use streams::unless_crashed;
 
-/// The pause after a failed step, and the longest one between two steps.
+/// The delay before a failed maintenance step is retried.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_mins(1);
 
+/// The longest interval between two maintenance steps.
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 
-/// Does all that is due now. Files whose grace is not over stay for a later run.
+/// Runs all maintenance that is due now. Replaced files that are still in their grace period are left for a later run.
 pub(super) fn catch_up(mut keeper: Keeper, notes: &Notes) -> Result<(), Error> {
     while keeper.step()?.next_in == Some(Duration::ZERO) {}
     LastProblem::default().say(notes, lateness(&keeper));
     Ok(())
 }
 
-/// Starts a thread that runs until the result is dropped. A message tells it of a new chunk.
+/// Starts the maintenance thread, which runs until the returned sender is dropped. Sending on it wakes the thread after
+/// a chunk was sealed.
 pub(super) fn start(mut keeper: Keeper, notes: Notes) -> Outcome<SyncSender<()>> {
     let (sender, sealed) = sync_channel(1);
     start_thread("upkeep", move || {
-        let mut last = LastProblem::default();
+        let mut last_problem = LastProblem::default();
         loop {
             let step = unless_crashed(|| keeper.step());
-            last.say(&notes, step.as_ref().err().map(upkeep_failed).or_else(|| lateness(&keeper)));
-            let pause = step.map_or(PAUSE_AFTER_FAILURE, |kept| kept.next_in.unwrap_or(PAUSE_MAX));
-            if sealed.recv_timeout(pause.min(PAUSE_MAX)) == Err(RecvTimeoutError::Disconnected) {
+            last_problem.say(&notes, step.as_ref().err().map(upkeep_failed).or_else(|| lateness(&keeper)));
+            let delay = step.map_or(PAUSE_AFTER_FAILURE, |report| report.next_in.unwrap_or(PAUSE_MAX));
+            if sealed.recv_timeout(delay.min(PAUSE_MAX)) == Err(RecvTimeoutError::Disconnected) {
                 return;
             }
         }
@@ -39,6 +42,7 @@ pub(super) fn start(mut keeper: Keeper, notes: Notes) -> Outcome<SyncSender<()>>
     Ok(sender)
 }
 
+/// Returns a warning if retention is delayed because the keeper does not trust a forward jump of the clock.
 fn lateness(keeper: &Keeper) -> Option<String> {
     let late_by = show_duration(Duration::from_hours(keeper.expires_late_by()?.as_secs() / 3600));
     Some(format!(

@@ -1,6 +1,6 @@
-//! `loghold seal --why`: shows how far sealing is, and why it is not further.
+//! `loghold seal --why`: shows the progress of sealing, and what it is waiting for.
 //!
-//! It may run at the same time as a sealer.
+//! It is safe to run while a sealer is running.
 
 use crate::args::settings::Settings;
 use crate::commands::sealing::store_to_read;

@@ -1,4 +1,4 @@
-//! `loghold status`: shows whether all is well, and the streams, tables and chunks that there are.
+//! `loghold status`: shows the overall health, and the streams, tables and chunks.
 
 pub(crate) mod seen;
 mod text;
@@ -14,7 +14,7 @@ use crate::process::exit::{Exit, Outcome};
 
 pub(crate) fn run(watched: &WatchedArguments, settings: Settings, is_check: bool) -> Outcome<Exit> {
     let context = Context::new(settings);
-    let seen = Asked::of(watched, &context)?.look(&context, &Looking::Through)?;
-    let exit = print_status(context.settings.format, &seen, None)?;
-    Ok(if is_check && !seen.status.is_well { Exit::Error } else { exit })
+    let snapshot = Asked::of(watched, &context)?.look(&context, &Looking::Through)?;
+    let exit = print_status(context.settings.format, &snapshot, None)?;
+    Ok(if is_check && !snapshot.status.is_well { Exit::Error } else { exit })
 }

@@ -1,4 +1,4 @@
-//! `Seen`: everything that `status` and `top` show, and the two ways to ask for it.
+//! Fetches the data for `status`, `top` and `debug bundle`, from local data directories or from a server's HTTP API.
 
 use crate::args::stream::WatchedArguments;
 use crate::commands::stream::client::Client;
@@ -13,15 +13,15 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-/// A daemon that takes longer for an answer counts as silent.
+/// The timeout for each HTTP request.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Whom the command asks.
+/// Where the status comes from.
 #[derive(Debug)]
 pub(crate) enum Asked {
-    /// The daemon that has the data directories, or else the directories themselves.
+    /// Local data directories, accessed through the server that has them open, or directly if there is none.
     Directories,
-    /// A daemon's API. `is_named` is false if the command line has not named it.
+    /// A server's HTTP API. `is_explicit` is false if `--server` was not given.
     Daemon { client: Box<Client>, is_named: bool },
 }
 
@@ -42,39 +42,38 @@ impl Asked {
         if !is_named && !context.settings.data_dirs().is_empty() {
             return Ok(Asked::Directories);
         }
-        let server = watched.server(std::env::var("LOGHOLD_HTTP").ok().as_deref());
-        let mut client = Client::new(
-            &server.map_err(|why| Failure::usage(format!("LOGHOLD_HTTP: {why}")))?,
-            &context.settings,
-        )?;
+        let server = watched
+            .server(std::env::var("LOGHOLD_HTTP").ok().as_deref())
+            .map_err(|reason| Failure::usage(format!("LOGHOLD_HTTP: {reason}")))?;
+        let mut client = Client::new(&server, &context.settings)?;
         client.patience = Duration::ZERO;
         Ok(Asked::Daemon { client: Box::new(client), is_named })
     }
 
-    pub(super) fn look(&self, context: &Context, looking: &Looking) -> Outcome<Seen> {
+    pub(super) fn look(&self, context: &Context, operation: &Looking) -> Outcome<Seen> {
         let Asked::Daemon { client, is_named } = self else {
             let open: fn(&Context) -> Outcome<Hold> =
-                if matches!(looking, Looking::Through) { Context::look } else { Context::glance };
-            return context.access(open)?.ask(looking);
+                if matches!(operation, Looking::Through) { Context::look } else { Context::glance };
+            return context.access(open)?.ask(operation);
         };
-        let seen = runtime()?.block_on(async {
+        let result = runtime()?.block_on(async {
             let Overview { mut seen, has_streams } = match get(client, "overview", &[]).await {
-                // A token with the scope `monitor` gets only the health.
-                Err(refused) if client.has_connected() && refused.message.contains("scope") => {
-                    let status = get(client, "status", &[]).await.map_err(|_| refused)?;
+                // A token with only the `monitor` scope may read the health status, but not the overview.
+                Err(error) if client.has_connected() && error.message.contains("scope") => {
+                    let status = get(client, "status", &[]).await.map_err(|_| error)?;
                     return Ok(Seen { status, fetched_bytes: 0, streams: None, tables: Vec::new() });
                 }
-                answer => answer?,
+                response => response?,
             };
             if has_streams {
                 seen.streams = Some(get(client, "streams", &[("last-hour", "true")]).await?);
             }
             Outcome::Ok(seen)
         });
-        seen.map_err(|failure| with_hint(failure, client, *is_named))
+        result.map_err(|failure| with_hint(failure, client, *is_named))
     }
 
-    /// Returns the document for a bug report.
+    /// Fetches the diagnostic bundle for a bug report.
     pub(crate) fn gather(&self, context: &Context) -> Outcome<Bundle> {
         let Asked::Daemon { client, is_named } = self else {
             return context.access(Context::look)?.ask(&Gathering);
@@ -85,8 +84,8 @@ impl Asked {
     }
 }
 
-fn with_hint(failure: Failure, client: &Client, is_named: bool) -> Failure {
-    if is_named || client.has_connected() {
+fn with_hint(failure: Failure, client: &Client, is_explicit: bool) -> Failure {
+    if is_explicit || client.has_connected() {
         return failure;
     }
     Failure::usage(format!("no data directory is given, and {}", failure.message)).hint(

@@ -1,4 +1,5 @@
-//! Prints the status for people: the verdict, then the streams and tables, and the hold if it is in use.
+//! Formats the status for humans: the overall health, then the streams and tables, and the hold (the local chunk cache)
+//! if it is in use.
 
 use std::time::Duration;
 
@@ -14,25 +15,28 @@ use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use crate::terminal::output::{print, print_object, print_rows};
 use crate::text::block_range::{show_block_range, show_block_ranges};
 
-/// The most missing chunks that are shown to people, and the most streams.
+/// How many missing chunks and how many streams are listed at most.
 const MISSING_SHOWN_MAX: usize = 10;
 const STREAMS_SHOWN_MAX: usize = 20;
 
-/// Of a long name, so many characters are shown at each end.
+/// A long stream name is shortened to about this many characters at each end.
 const NAME_END_MAX: usize = 16;
 
-/// Each bar of a plot has this many minutes.
+/// The minutes that each bar of a sparkline covers.
 const MINUTES_IN_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Prints the status. `download_rate` is shown with the hold.
+/// Prints the status. `download_rate` is shown in the section about the hold.
 pub(super) fn print_status(
     format: OutputFormat,
-    seen: &Seen,
+    snapshot: &Seen,
     download_rate: Option<String>,
 ) -> Outcome<Exit> {
-    print_object(format, &seen.shown(), || lines(seen, download_rate))?;
-    let mut streams: Vec<&StreamRow> = seen.streams.iter().flat_map(|all| &all.streams).collect();
+    print_object(format, &snapshot.shown(), || lines(snapshot, download_rate))?;
+    let mut streams: Vec<&StreamRow> = match &snapshot.streams {
+        Some(report) => report.streams.iter().collect(),
+        None => Vec::new(),
+    };
     if format != OutputFormat::Table || streams.is_empty() {
         return Ok(Exit::Done);
     }
@@ -41,12 +45,12 @@ pub(super) fn print_status(
         streams.sort_by_key(|row| std::cmp::Reverse(row.last_hour.iter().sum::<u64>()));
         streams.truncate(STREAMS_SHOWN_MAX);
     }
-    // The plot takes the place of the table's name.
+    // A sparkline of the last hour replaces the TABLE column.
     let headings = HEADINGS.map(|heading| if heading == "TABLE" { "LAST HOUR" } else { heading });
     print(|out| writeln!(out))?;
     print_rows(format, &headings, &streams, |row| {
-        let [name, _, figures @ ..] = cells(row);
-        [shortened(name), plot(&row.last_hour)].into_iter().chain(figures).collect()
+        let [name, _, stats @ ..] = cells(row);
+        [shortened(name), plot(&row.last_hour)].into_iter().chain(stats).collect()
     })?;
     if hidden == 0 {
         return Ok(Exit::Done);
@@ -54,7 +58,7 @@ pub(super) fn print_status(
     print(|out| writeln!(out, "These are the busiest. `loghold streams` also lists the other {hidden}."))
 }
 
-/// One long name would push the figures of all streams off the screen. The names of streams are ASCII.
+/// Elides the middle of a long stream name, which would push the other columns off the screen. Stream names are ASCII.
 fn shortened(mut name: String) -> String {
     if name.len() > 2 * NAME_END_MAX {
         name.replace_range(
@@ -70,38 +74,44 @@ fn lines(
     download_rate: Option<String>,
 ) -> Vec<(&'static str, String)> {
     let mut lines = vec![("state", if status.is_well { "well" } else { "needs care" }.to_owned())];
-    lines.extend(status.troubles.iter().map(|trouble| ("trouble", trouble.to_string())));
-    lines.extend(streams.iter().flat_map(|all| &all.warnings).map(|warning| ("warning", warning.clone())));
-    lines.extend(streams.iter().flat_map(of_streams));
+    lines.extend(status.troubles.iter().map(|condition| ("trouble", condition.to_string())));
+    if let Some(report) = streams {
+        lines.extend(report.warnings.iter().map(|warning| ("warning", warning.clone())));
+        lines.extend(of_streams(report));
+    }
     lines.extend(tables.iter().map(|table| ("table", of_table(table))));
     let is_hold_used = !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
     if is_hold_used || (streams.is_none() && tables.is_empty()) {
-        lines.extend(of_hold(status).into_iter().chain(download_rate.map(|rate| ("coming", rate))));
+        lines.extend(of_hold(status));
+        if let Some(rate) = download_rate {
+            lines.push(("coming", rate));
+        }
     }
     lines
 }
 
-fn of_streams(all: &StreamsReport) -> [(&'static str, String); 3] {
-    let rows: Option<u64> = all.streams.iter().map(|row| row.rows).sum();
-    let summary = match (all.streams.len(), rows) {
+fn of_streams(report: &StreamsReport) -> [(&'static str, String); 3] {
+    let rows: Option<u64> = report.streams.iter().map(|row| row.rows).sum();
+    let summary = match (report.streams.len(), rows) {
         (0, _) => "none yet; `loghold append NAME FILE` makes the first one".to_owned(),
         (count, Some(rows)) => format!("{count}, with {}", counted(rows, "row")),
         (count, None) => count.to_string(),
     };
-    let bytes = show_bytes(all.streams.iter().map(|row| row.bytes).sum());
-    let pending = match all.streams.iter().filter_map(|row| row.pending_deletion_bytes).sum() {
+    let bytes = show_bytes(report.streams.iter().map(|row| row.bytes).sum());
+    let pending = match report.streams.iter().filter_map(|row| row.pending_deletion_bytes).sum() {
         0 => String::new(),
         pending => format!(", and {} waiting for deletion", show_bytes(pending)),
     };
-    let free = all.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
-    let journal = all.journal_behind_ms.map(|behind| {
-        let waits = if all.waits_for_bucket { "answers wait for it" } else { "answers do not wait for it" };
+    let free = report.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
+    let journal = report.journal_behind_ms.map(|behind| {
+        let waits =
+            if report.waits_for_bucket { "answers wait for it" } else { "answers do not wait for it" };
         format!("; the bucket is {behind} ms behind, and {waits}")
     });
     [
         ("streams", summary),
-        ("store", format!("{}: {bytes} of tables{pending}{}", all.store, journal.unwrap_or_default())),
-        ("disk", format!("{}{free}", all.dir)),
+        ("store", format!("{}: {bytes} of tables{pending}{}", report.store, journal.unwrap_or_default())),
+        ("disk", format!("{}{free}", report.dir)),
     ]
 }
 
@@ -112,12 +122,12 @@ fn of_table(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
     format!("{table}: {rows}{}", unsealed.unwrap_or_default())
 }
 
-/// Returns a bar for each few minutes. A dot means that no record came.
+/// Renders per-minute record counts as a sparkline. A dot marks an interval without records.
 fn plot(minutes: &[u64]) -> String {
-    let sums: Vec<u64> = minutes.chunks(MINUTES_IN_BAR).map(|some| some.iter().sum()).collect();
-    let most = sums.iter().copied().max().unwrap_or(0).max(1);
+    let sums: Vec<u64> = minutes.chunks(MINUTES_IN_BAR).map(|counts| counts.iter().sum()).collect();
+    let peak = sums.iter().copied().max().unwrap_or(0).max(1);
     let bar = |sum: &u64| {
-        let height = usize::try_from(sum.saturating_mul(BARS.len() as u64).div_ceil(most)).ok()?;
+        let height = usize::try_from(sum.saturating_mul(BARS.len() as u64).div_ceil(peak)).ok()?;
         BARS.get(height.checked_sub(1)?).copied()
     };
     sums.iter().map(|sum| bar(sum).unwrap_or('·')).collect()
@@ -132,14 +142,16 @@ fn of_hold(report: &StatusReport) -> Vec<(&'static str, String)> {
         (chunks.away, "away"),
         (chunks.retired + chunks.removing, "going"),
     ];
-    parts
-        .extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")));
+    parts.extend(
+        others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}")),
+    );
     if chunks.partial > 0 {
         parts.push(format!("{} partial ({})", chunks.partial, show_bytes(chunks.partial_bytes)));
     }
     let mut lines = vec![("chunks", parts.join(", "))];
     lines.extend(report.data_dirs.iter().map(|dir| {
-        let (chunks, free) = (show_bytes(dir.ready_bytes), show_bytes(dir.free_bytes));
+        let chunks = show_bytes(dir.ready_bytes);
+        let free = show_bytes(dir.free_bytes);
         let staged = if dir.staged_bytes > 0 {
             format!(" {} staged,", show_bytes(dir.staged_bytes))
         } else {
@@ -166,7 +178,9 @@ fn why(chunk: &ChunkReport) -> String {
     let blocks = show_block_range(&chunk.block_range.range());
     let name = chunk.dataset_name.as_ref().unwrap_or(&chunk.dataset_id);
     let mut text = format!("blocks {blocks} of {name}: {}", chunk.state);
-    if let Some(total) = chunk.bytes_total.filter(|_| chunk.bytes > 0) {
+    if let Some(total) = chunk.bytes_total
+        && chunk.bytes > 0
+    {
         text = format!("{text}, {} of {}", show_bytes(chunk.bytes), show_bytes(total));
     }
     if let Some(error) = &chunk.last_error {

@@ -1,4 +1,4 @@
-//! `loghold top`: shows the status again and again, until it is stopped.
+//! `loghold top`: refreshes the status periodically, until it is stopped.
 
 use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
@@ -18,34 +18,47 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::runtime;
 use crate::process::stop_signal::StopSignal;
 
-/// Clears the screen, and moves the cursor to its beginning.
+/// The ANSI sequence that clears the screen and moves the cursor to the top left.
 const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
+
+/// A reading of the download counter, from which the next refresh computes the download rate.
+#[derive(Clone, Copy)]
+struct DownloadSample {
+    at: Duration,
+    fetched_bytes: u64,
+}
 
 pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Settings) -> Outcome<Exit> {
     let context = Context::new(settings);
-    let (runtime, clock) = (runtime()?, Clock::system());
+    let runtime = runtime()?;
+    let clock = Clock::system();
     let mut stop = runtime.block_on(async { StopSignal::listen() })?;
     let is_screen = context.settings.format == OutputFormat::Table && stdout().is_terminal();
-    let mut before: Option<(Duration, u64)> = None;
-    let asked = Asked::of(watched, &context)?;
+    let mut previous: Option<DownloadSample> = None;
+    let source = Asked::of(watched, &context)?;
     loop {
-        let (seen, now) = (asked.look(&context, &Looking::Quickly), clock.monotonic());
-        if is_screen && (seen.is_ok() || before.is_some()) {
+        let snapshot = source.look(&context, &Looking::Quickly);
+        let now = clock.monotonic();
+        if is_screen && (snapshot.is_ok() || previous.is_some()) {
             stdout()
                 .write_all(CLEAR)
                 .and_then(|()| stdout().flush())
                 .map_err(|error| Failure::io("printing", &error))?;
         }
-        match (seen, before) {
-            (Ok(seen), _) => {
-                let fetched = seen.fetched_bytes;
-                let coming =
-                    before.map(|(then, had)| rate(fetched.saturating_sub(had), now.saturating_sub(then)));
-                print_status(context.settings.format, &seen, coming)?;
-                before = Some((now, fetched));
+        match (snapshot, previous) {
+            (Ok(snapshot), _) => {
+                let fetched_bytes = snapshot.fetched_bytes;
+                let download_rate = previous.map(|previous| {
+                    rate(
+                        fetched_bytes.saturating_sub(previous.fetched_bytes),
+                        now.saturating_sub(previous.at),
+                    )
+                });
+                print_status(context.settings.format, &snapshot, download_rate)?;
+                previous = Some(DownloadSample { at: now, fetched_bytes });
             }
-            // The daemon may be restarting, and its old figures must not stay on the screen.
-            (Err(failure), Some(_)) if matches!(asked, Asked::Daemon { .. }) => {
+            // The server may be restarting, so keep polling, and show the error instead of stale numbers.
+            (Err(failure), Some(_)) if matches!(source, Asked::Daemon { .. }) => {
                 context.notes.say(&failure.message);
             }
             (Err(failure), _) => return Err(failure),
@@ -56,8 +69,8 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
     }
 }
 
-fn rate(bytes: u64, time: Duration) -> String {
-    let milliseconds = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
+fn rate(bytes: u64, elapsed: Duration) -> String {
+    let milliseconds = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
     format!("{}/s", show_bytes(bytes.saturating_mul(1000) / milliseconds))
 }
 

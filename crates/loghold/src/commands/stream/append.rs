@@ -1,4 +1,5 @@
-//! `loghold append`: sends the records of files and pipes to a stream, in batches that are each stored once.
+//! `loghold append`: sends the records of files and pipes to a stream. Each batch has an idempotency key, so retries
+//! create no duplicates.
 
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
@@ -28,32 +29,33 @@ use crate::reports::protocol::{Appended, FRAMES};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{plain, print, print_object};
 
-/// How long the command waits to hear of values without a column.
+/// The timeout of the final request that checks for misfits (values that do not match a column's type).
 const MISFITS_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What the daemon has acknowledged. Its fields are stable.
+/// What the server has acknowledged. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
 struct Sent<'a> {
     stream: &'a str,
     records: u64,
-    /// The ids of the first and the last record. Records of other senders may lie between them.
+    /// The ids of the first and the last record. Records of other producers may lie between them.
     first: Option<u64>,
     last: Option<u64>,
-    /// The records of a request that has no answer, so that they may have been appended.
+    /// The number of records in a request that got no response. They may or may not have been appended.
     #[serde(skip)]
     in_doubt: u64,
 }
 
 pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> Outcome<Exit> {
-    let (name, runtime) = (arguments.stream.name.as_str(), runtime()?);
+    let name = arguments.stream.name.as_str();
+    let runtime = runtime()?;
     let mut client = Client::new(&arguments.server, settings)?;
     client.patience = arguments.patience;
     expect_input(arguments, &client.notes)?;
     runtime.block_on(client.expect_welcome(name))?;
     let mut sent = Sent { stream: name, records: 0, first: None, last: None, in_doubt: 0 };
     let inputs = check(arguments, &client.notes).map_err(|failure| sent.explain(failure))?;
-    let ended = run_until_stopped(runtime, Until::default(), send(&client, inputs, &mut sent));
-    match ended.map_err(|failure| sent.explain(failure))? {
+    let result = run_until_stopped(runtime, Until::default(), send(&client, inputs, &mut sent));
+    match result.map_err(|failure| sent.explain(failure))? {
         Exit::Done if settings.format == OutputFormat::Table => {
             print(|out| writeln!(out, "appended {} to {}", counted(sent.records, "record"), plain(name)))
         }
@@ -63,7 +65,7 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> Outcome<E
 }
 
 impl Sent<'_> {
-    /// Adds to a failure how far the command has come.
+    /// Extends an error message with the number of records that were appended before the error.
     fn explain(&self, failure: Failure) -> Failure {
         let done = match self.records {
             0 if self.in_doubt > 0 => "no record was acknowledged".to_owned(),
@@ -77,7 +79,7 @@ impl Sent<'_> {
     }
 }
 
-/// Keeps a user who forgot a word from waiting at a silent terminal.
+/// Checks the use of stdin, so that a user who forgot an argument is not left waiting at a silent terminal.
 fn expect_input(arguments: &AppendArguments, notes: &Notes) -> Outcome<()> {
     let name = &arguments.stream.name;
     match arguments.files.iter().filter(|path| path.as_os_str() == "-").count() {
@@ -94,6 +96,7 @@ fn expect_input(arguments: &AppendArguments, notes: &Notes) -> Outcome<()> {
     }
 }
 
+/// Validates all input files before anything is sent.
 fn check(arguments: &AppendArguments, notes: &Notes) -> Outcome<Vec<Input>> {
     let check = |path: &Path| {
         let format = match arguments.format {
@@ -103,56 +106,59 @@ fn check(arguments: &AppendArguments, notes: &Notes) -> Outcome<Vec<Input>> {
             InputFormat::Lines => Format::Lines,
         };
         let mut meter = Meter::new(notes, "checked");
-        Input::check(path, (format, arguments.each.clone()), notes, |done, all| {
-            meter.show(done, Some(all), String::new);
+        Input::check(path, format, arguments.each.clone(), notes, |done, total| {
+            meter.show(done, Some(total), String::new);
         })
     };
     arguments.files.iter().map(|path| check(path)).collect()
 }
 
 async fn send(client: &Client, inputs: Vec<Input>, sent: &mut Sent<'_>) -> Outcome<Exit> {
-    let bytes_all: Option<u64> = inputs.iter().map(Input::bytes).sum();
+    let bytes_total: Option<u64> = inputs.iter().map(Input::bytes).sum();
     let is_unwrapped = inputs.iter().any(Input::is_unwrapped);
     let batches = start_reading(inputs, client.notes.clone())?;
-    let mut meter = Meter::new(&client.notes, "appended").with_bar(bytes_all);
-    // The keys of a hasher come from the system's random numbers, so no other run has these keys.
-    let run = [0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))).concat();
+    let mut meter = Meter::new(&client.notes, "appended").with_bar(bytes_total);
+    // The prefix of this run's idempotency keys. `RandomState` is seeded from the OS, so the prefix is unique.
+    let run_id = [0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))).concat();
     loop {
         let batches = batches.clone();
         let Some(batch) = in_thread("the reader", move || batches.take()).await?? else {
             mention_misfits(client, sent.stream, is_unwrapped).await;
             return Ok(Exit::Done);
         };
-        let (key, body) = (format!("{run}-{}", sent.records), Bytes::from(batch.frames));
+        let key = format!("{run_id}-{}", sent.records);
+        let body = Bytes::from(batch.frames);
         let request = || {
             let request = client.request(Method::POST, &[sent.stream, "records"], &[]).timeout(ANSWER_MAX);
             request.header(CONTENT_TYPE, FRAMES).header("idempotency-key", &key).body(body.clone())
         };
         sent.in_doubt = batch.records;
-        let answer: Outcome<Appended> = client.ask(request).await;
-        if answer.is_ok() || !client.is_in_doubt.get() {
+        let response: Outcome<Appended> = client.ask(request).await;
+        if response.is_ok() || !client.is_in_doubt.get() {
             sent.in_doubt = 0;
         }
-        let Appended { first, records, .. } = answer?;
+        let Appended { first, records, .. } = response?;
         sent.records += records;
         sent.first = sent.first.or(first);
         sent.last = first.map(|first| (first + records).saturating_sub(1));
-        meter.show(batch.input_bytes, bytes_all, || format!(", {}", counted(sent.records, "record")));
+        meter.show(batch.input_bytes, bytes_total, || format!(", {}", counted(sent.records, "record")));
     }
 }
 
-/// A header such as `km/h` gets no column. The records are safe, so no failure of this question counts.
+/// Tells the user about values that got no column, such as those under a CSV header like `km/h`. This is best effort:
+/// the records are already stored, so errors are ignored.
 async fn mention_misfits(client: &Client, name: &str, is_unwrapped: bool) {
-    let answer = async {
-        let answer = client.request(Method::GET, &[name], &[]).timeout(MISFITS_TIME_MAX).send().await.ok()?;
-        serde_json::from_slice::<Stream>(&answer.bytes().await.ok()?).ok()
+    let response = async {
+        let response =
+            client.request(Method::GET, &[name], &[]).timeout(MISFITS_TIME_MAX).send().await.ok()?;
+        serde_json::from_slice::<Stream>(&response.bytes().await.ok()?).ok()
     };
-    let Some(stream) = answer.await else { return };
-    stream
-        .notes
-        .iter()
-        .filter(|note| !is_unwrapped && note.contains("?each="))
-        .for_each(|note| client.notes.say(note));
+    let Some(stream) = response.await else { return };
+    for note in &stream.notes {
+        if !is_unwrapped && note.contains("?each=") {
+            client.notes.say(note);
+        }
+    }
     if stream.row.misfits > 0 {
         let values = counted(stream.row.misfits, "value");
         client.notes.say(&format!("the table has {values} in _rest or _raw: `loghold stream show` says why"));
@@ -161,11 +167,11 @@ async fn mention_misfits(client: &Client, name: &str, is_unwrapped: bool) {
 
 fn start_reading(inputs: Vec<Input>, notes: Notes) -> Outcome<Batches> {
     let batches = Batches::default();
-    let filled = batches.clone();
+    let producer = batches.clone();
     start_thread("input", move || {
-        let read = Cell::new(0);
-        let push = |record: &[u8]| filled.push(record, read.get());
-        filled.end(inputs.iter().try_for_each(|input| input.read(&notes, &read, push)));
+        let bytes_read = Cell::new(0);
+        let push = |record: &[u8]| producer.push(record, bytes_read.get());
+        producer.end(inputs.iter().try_for_each(|input| input.read(&notes, &bytes_read, push)));
     })?;
     Ok(batches)
 }

@@ -1,7 +1,7 @@
-//! `Batches`: passes records from the thread that reads them to the task that sends them.
+//! The bounded queue that passes records from the thread that reads the input to the task that sends them.
 //!
-//! The sender takes whatever has come while its last request was under way. So a single record leaves at once,
-//! and a fast input fills whole batches, without a timer.
+//! The sender takes everything that arrived while its last request was in flight. So a single record is sent
+//! immediately and a fast input fills whole batches, without a linger timer.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
@@ -9,10 +9,10 @@ use host::locked;
 
 use crate::process::exit::Outcome;
 
-/// A batch takes no further record beyond this size. A single record may be larger.
+/// The size limit of a batch. A single larger record is sent as a batch of its own.
 const BYTES_MAX: usize = 2 << 20;
 
-/// The length before each record.
+/// The size of each record's length prefix.
 pub(super) const LENGTH_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, Debug, Default)]
@@ -20,22 +20,22 @@ pub(super) struct Batches(Arc<(Mutex<State>, Condvar)>);
 
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    /// The records, each after its length.
+    /// Length-prefixed records.
     pub(super) frames: Vec<u8>,
     pub(super) records: u64,
-    /// How much of the input was read for this batch and all before it.
+    /// The input bytes read so far, including this batch, for the progress bar.
     pub(super) input_bytes: u64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     batch: Batch,
-    /// How the reading has ended.
+    /// The reader's result, once it has finished.
     end: Option<Outcome<()>>,
 }
 
 impl Batches {
-    /// Adds a record, and waits for room if necessary.
+    /// Adds a record. Blocks while the current batch is full.
     pub(super) fn push(&self, record: &[u8], input_bytes: u64) {
         let (state, changed) = &*self.0;
         let is_full = |state: &mut State| {
@@ -60,13 +60,17 @@ impl Batches {
         changed.notify_all();
     }
 
-    /// Waits for records. A failure of the reader comes after all records before it.
+    /// Blocks until there are records, or returns `None` at the end of the input. A read error is returned only after
+    /// all records that precede it.
     pub(super) fn take(&self) -> Outcome<Option<Batch>> {
         let (state, changed) = &*self.0;
         let is_idle = |state: &mut State| state.batch.records == 0 && state.end.is_none();
         let mut state = changed.wait_while(locked(state), is_idle).unwrap_or_else(PoisonError::into_inner);
-        if let Some(end) = state.end.clone().filter(|_| state.batch.records == 0) {
-            return end.map(|()| None);
+        if state.batch.records == 0
+            && let Some(result) = state.end.clone()
+        {
+            result?;
+            return Ok(None);
         }
         let batch = std::mem::take(&mut state.batch);
         drop(state);

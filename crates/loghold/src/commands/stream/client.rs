@@ -1,4 +1,4 @@
-//! `Client`: sends requests to the daemon's API, and repeats those that may pass later.
+//! The client for the server's HTTP API. It retries transient errors.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -19,22 +19,22 @@ use crate::process::input::read_secrets;
 use crate::reports::protocol::Refusal;
 use crate::terminal::notes::Notes;
 
-/// How long a daemon that has never answered is waited for. A script may have started it a moment ago.
+/// How long to retry if the server has never responded. A script may have started it a moment ago.
 const START_MAX: Duration = Duration::from_secs(2);
 
-/// How long a daemon that has answered may be away or busy, unless the command says otherwise.
+/// How long to retry by default if the server has responded before, and is now unreachable or overloaded.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 
-/// How long an answer may take that involves no long work.
+/// The timeout for requests that start no long-running work.
 pub(super) const ANSWER_MAX: Duration = Duration::from_mins(2);
 
-/// The pause between two tries, and the longest that `Retry-After` can make it.
+/// The delay between retries. `Retry-After` can raise it, up to `RETRY_DELAY_MAX`.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// A longer file is not a file of tokens.
+/// The size limit of a token file.
 const TOKENS_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -44,23 +44,23 @@ pub(crate) struct Client {
     pub(crate) notes: Notes,
     pub(crate) patience: Duration,
     has_answered: Cell<bool>,
-    /// Whether a try of the last request may have had an effect that the daemon has not confirmed.
+    /// Whether an attempt of the last request may have taken effect without being acknowledged.
     pub(super) is_in_doubt: Cell<bool>,
-    /// Whether the last request was sent again after a try that may have reached the daemon.
+    /// Whether the last request was retried after an attempt that may have reached the server.
     is_repeated: Cell<bool>,
 }
 
-/// Why a try has failed.
+/// Why one attempt of a request failed.
 enum Miss {
-    /// The daemon has said no, or another program has answered.
+    /// The server rejected the request, or the response came from another program. Retrying cannot help.
     Refused(Failure),
-    /// The daemon is busy or away. Another try may pass after this pause.
+    /// The server is overloaded or unreachable. A retry after this delay may succeed.
     Later(Failure, Duration),
 }
 
 impl Client {
     pub(crate) fn new(arguments: &ServerArguments, settings: &Settings) -> Outcome<Client> {
-        let failed =
+        let setup_error =
             |error: &dyn Error| Failure::new(Exit::Error, format!("preparing requests: {}", cause(error)));
         let server = arguments.server.clone();
         let tls = if server.scheme() == "https" {
@@ -76,13 +76,13 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_MAX)
             .default_headers(authorization(arguments.token_file.as_deref())?)
-            .tls_backend_preconfigured(tls.map_err(|error| failed(&error))?);
+            .tls_backend_preconfigured(tls.map_err(|error| setup_error(&error))?);
         let builder = if is_this_machine(&server) {
             builder.no_proxy()
         } else {
-            Proxies::from_environment().map_err(|error| failed(&error))?.apply(builder)
+            Proxies::from_environment().map_err(|error| setup_error(&error))?.apply(builder)
         };
-        let http = builder.build().map_err(|error| failed(&error))?;
+        let http = builder.build().map_err(|error| setup_error(&error))?;
         Ok(Client {
             http,
             server,
@@ -94,12 +94,12 @@ impl Client {
         })
     }
 
-    /// Begins a request for a path below `/v1/streams`.
+    /// Builds a request for a path below `/v1/streams`.
     pub(super) fn request(&self, method: Method, path: &[&str], query: &[(&str, &str)]) -> RequestBuilder {
         self.request_in_api(method, &[&["streams"], path].concat(), query)
     }
 
-    /// Begins a request for a path below `/v1`.
+    /// Builds a request for a path below `/v1`.
     pub(crate) fn request_in_api(
         &self,
         method: Method,
@@ -121,52 +121,53 @@ impl Client {
         self.ask(|| self.request(Method::GET, path, &[]).timeout(ANSWER_MAX)).await
     }
 
-    /// Returns the JSON that answers a request. The request has to be harmless if it arrives twice.
+    /// Sends a request with retries, and parses its JSON response. The request must be idempotent.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, request: impl Fn() -> RequestBuilder) -> Outcome<T> {
-        let whole = async || self.send(request()).await?.bytes().await.map_err(|error| self.miss(&error));
-        serde_json::from_slice(&self.repeat(whole).await?).map_err(|error| self.foreign(&error.to_string()))
+        let attempt = async || self.send(request()).await?.bytes().await.map_err(|error| self.miss(&error));
+        serde_json::from_slice(&self.repeat(attempt).await?).map_err(|error| self.foreign(&error.to_string()))
     }
 
-    /// Returns an answer whose body is still to be read.
+    /// Sends a request with retries, and returns the response with its body unread, for streaming.
     pub(super) async fn open(&self, request: impl Fn() -> RequestBuilder) -> Outcome<Response> {
         self.repeat(async || self.send(request()).await).await
     }
 
-    /// Fails if nothing answers, or if the token or the stream's name is refused.
+    /// Preflight check: fails if the server is unreachable, or rejects the token or the stream name.
     pub(super) async fn expect_welcome(&self, stream: &str) -> Outcome<()> {
-        let look = async || {
+        let attempt = async || {
             let sent = self
                 .request(Method::GET, &[stream, "records"], &[("start", "end")])
                 .timeout(ANSWER_MAX)
                 .send()
                 .await;
-            let answer = sent.map_err(|error| self.miss(&error))?;
+            let response = sent.map_err(|error| self.miss(&error))?;
             self.has_answered.set(true);
-            match answer.status() {
-                StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED => Err(self.refusal(answer).await),
+            match response.status() {
+                StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED => Err(self.refusal(response).await),
                 _ => Ok(()),
             }
         };
-        self.repeat(look).await
+        self.repeat(attempt).await
     }
 
-    /// Returns whether anything has listened at the daemon's address so far.
+    /// Returns whether any connection to the server's address has succeeded so far.
     pub(crate) fn has_connected(&self) -> bool {
         self.has_answered.get() || self.is_in_doubt.get()
     }
 
-    /// The daemon has found nothing to do for the last request. Says so if that may be the work of this very command.
-    pub(super) fn doubt_nothing_done(&self, what: &str) {
+    /// Call this when the server reports that the last request changed nothing. If the request was retried, warns that
+    /// its first attempt may have made the change, which `effect` describes.
+    pub(super) fn doubt_nothing_done(&self, effect: &str) {
         if self.is_repeated.get() {
-            self.notes.say(&format!("the request was sent again, so its first try may have {what}"));
+            self.notes.say(&format!("the request was sent again, so its first try may have {effect}"));
         }
     }
 
-    /// Returns the failure for an answer that no daemon of this version would give.
-    pub(super) fn foreign(&self, what: &str) -> Failure {
+    /// Returns the error for a response that a server of this version would not send.
+    pub(super) fn foreign(&self, detail: &str) -> Failure {
         Failure::new(
             Exit::Error,
-            format!("{} does not answer like a daemon with streams: {what}", self.server),
+            format!("{} does not answer like a daemon with streams: {detail}", self.server),
         )
         .hint("--server names the --http address of `loghold serve DIR`")
     }
@@ -175,53 +176,61 @@ impl Client {
         let clock = Clock::system();
         self.is_in_doubt.set(false);
         self.is_repeated.set(false);
-        let (began, mut is_told) = (clock.monotonic(), false);
+        let started_at = clock.monotonic();
+        let mut has_warned = false;
         loop {
-            let (failure, pause) = match attempt().await {
-                Ok(answer) => return Ok(answer),
+            let (failure, delay) = match attempt().await {
+                Ok(response) => return Ok(response),
                 Err(Miss::Refused(failure)) => return Err(failure),
-                Err(Miss::Later(failure, pause)) => (failure, pause),
+                Err(Miss::Later(failure, delay)) => (failure, delay),
             };
-            let waited = clock.monotonic().saturating_sub(began);
-            if waited >= if self.has_answered.get() { self.patience } else { START_MAX } {
+            let waited = clock.monotonic().saturating_sub(started_at);
+            let timeout = if self.has_answered.get() { self.patience } else { START_MAX };
+            if waited >= timeout {
                 return Err(failure);
             }
-            if self.has_answered.get() && !std::mem::replace(&mut is_told, true) {
+            if self.has_answered.get() && !has_warned {
+                has_warned = true;
                 self.notes.say(&format!("{}; trying again", failure.message));
             }
             self.is_repeated.set(self.has_connected());
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, Miss> {
-        let answer = request.send().await.map_err(|error| self.miss(&error))?;
+        let response = request.send().await.map_err(|error| self.miss(&error))?;
         self.has_answered.set(true);
-        if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(answer).await) }
+        if response.status().is_success() { Ok(response) } else { Err(self.refusal(response).await) }
     }
 
-    async fn refusal(&self, answer: Response) -> Miss {
-        let status = answer.status();
-        let seconds = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-        let refusal =
-            answer.bytes().await.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());
-        let is_of_proxy = refusal.is_none() && matches!(status.as_u16(), 429 | 502 | 504);
-        if status.is_server_error() && (refusal.is_none() || status != StatusCode::SERVICE_UNAVAILABLE) {
+    async fn refusal(&self, response: Response) -> Miss {
+        let status = response.status();
+        let retry_after_seconds =
+            response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let rejection =
+            response.bytes().await.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());
+        let is_from_proxy = rejection.is_none() && matches!(status.as_u16(), 429 | 502 | 504);
+        if status.is_server_error() && (rejection.is_none() || status != StatusCode::SERVICE_UNAVAILABLE) {
             self.is_in_doubt.set(true);
         }
-        let mut failure = refusal.map_or_else(|| self.foreign(&status.to_string()), Failure::from);
+        let mut failure = rejection.map_or_else(|| self.foreign(&status.to_string()), Failure::from);
         if status == StatusCode::UNAUTHORIZED {
             failure = Failure::new(Exit::Error, format!("{} needs a valid token", self.server))
                 .hint("give it with --token-file FILE, or in LOGHOLD_HTTP_TOKEN");
         }
-        if is_of_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
-            return Miss::Later(failure, Duration::from_secs(seconds.unwrap_or(0)).clamp(PAUSE, PAUSE_MAX));
+        if is_from_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
+            return Miss::Later(
+                failure,
+                Duration::from_secs(retry_after_seconds.unwrap_or(0)).clamp(PAUSE, PAUSE_MAX),
+            );
         }
         Miss::Refused(failure)
     }
 
     fn miss(&self, error: &reqwest::Error) -> Miss {
-        let (server, cause) = (&self.server, cause(error));
+        let server = &self.server;
+        let cause = cause(error);
         if error.is_connect() {
             let failure = Failure::new(Exit::Error, format!("no daemon answers at {server}: {cause}"));
             return Miss::Later(
@@ -230,16 +239,16 @@ impl Client {
             );
         }
         self.is_in_doubt.set(true);
-        let what = if error.is_timeout() {
+        let message = if error.is_timeout() {
             format!("the daemon at {server} does not answer in time")
         } else {
             format!("the connection to {server} broke: {cause}")
         };
-        Miss::Later(Failure::new(Exit::Error, what), PAUSE)
+        Miss::Later(Failure::new(Exit::Error, message), PAUSE)
     }
 }
 
-/// Returns whether a URL names this machine, for which no proxy is asked.
+/// Returns whether a URL has a loopback host. Requests to such hosts bypass any proxy.
 fn is_this_machine(url: &Url) -> bool {
     match url.host() {
         Some(Host::Ipv4(address)) => address.is_loopback(),
@@ -256,24 +265,25 @@ fn cause(error: &dyn Error) -> String {
 
 fn authorization(file: Option<&Path>) -> Outcome<HeaderMap> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    let of_file = |file: &Path| {
+    let read_token = |file: &Path| {
         let text = read_secrets(file, TOKENS_BYTES_MAX)?;
         let token = widest_token(&String::from_utf8_lossy(&text)).map(str::to_owned);
         token.ok_or_else(|| Failure::usage(format!("{} has no token", file.display())))
     };
     let token = match (file, variable("LOGHOLD_HTTP_TOKEN"), variable("LOGHOLD_HTTP_TOKEN_FILE")) {
-        (Some(file), ..) => of_file(file)?,
+        (Some(file), ..) => read_token(file)?,
         (None, Some(token), _) => token.to_string_lossy().trim().to_owned(),
-        (None, None, Some(file)) => of_file(&PathBuf::from(file))?,
+        (None, None, Some(file)) => read_token(&PathBuf::from(file))?,
         (None, None, None) => return Ok(HeaderMap::new()),
     };
-    let wrong = |_| Failure::usage("the token has characters that cannot be sent");
-    let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(wrong)?;
+    let invalid_token = |_| Failure::usage("the token has characters that cannot be sent");
+    let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(invalid_token)?;
     value.set_sensitive(true);
     Ok(HeaderMap::from_iter([(AUTHORIZATION, value)]))
 }
 
-/// The file may be the daemon's own, with several tokens. Returns the first that allows everything, or else the first.
+/// Picks a token from a token file, which may be the server's own file with several tokens. Returns the first with the
+/// `administer` scope, or else the first.
 fn widest_token(text: &str) -> Option<&str> {
     let has_comments = text.trim().contains(char::is_whitespace);
     let lines = text

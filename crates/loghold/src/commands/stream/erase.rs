@@ -1,4 +1,4 @@
-//! `loghold stream erase`: erases some records, and waits until their rows have left the table.
+//! `loghold stream erase`: erases selected records, and waits until their rows are deleted from the table.
 
 use std::time::Duration;
 
@@ -23,11 +23,12 @@ use crate::terminal::output::{print_message, print_object};
 pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> Outcome<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
     let name = stream.name.as_str();
-    // A person may take minutes between two steps, so each has new connections.
+    // The user may take minutes between two steps, so each step uses a new client with new connections.
     let connect = || Client::new(server, settings);
-    // The first place vouches for the numbers while they are chosen, and the second one from then on.
+    // A failover or rollback can reassign record ids. To detect that, requests carry a log position (a `Place`):
+    // `before` protects the ids while they are selected, and `as_of` from then on.
     let before =
-        runtime()?.block_on(try_out(&connect()?, name, &[], None))?.and_then(|answer| answer.place());
+        runtime()?.block_on(try_out(&connect()?, name, &[], None))?.and_then(|response| response.place());
     let records = match condition {
         Some(condition) => {
             runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
@@ -46,8 +47,8 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> Outcome<Ex
         if *dry_run {
             return print_object(settings.format, &preview, || preview.lines());
         }
-        for (label, text) in preview.lines() {
-            print_message(&format!("{label:9} {text}"));
+        for (label, value) in preview.lines() {
+            print_message(&format!("{label:9} {value}"));
         }
         let action =
             format!("erase {} of the table {} for good", counted(records.len(), "record"), preview.table);
@@ -56,7 +57,8 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> Outcome<Ex
     runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
 }
 
-/// Validates the ids, and warns of their effects on the log. Returns the place that vouches for them.
+/// Validates the ids with dry runs, and warns about side effects on the log. Returns the log position as of which the
+/// ids are valid.
 async fn check(
     client: &Client,
     name: &str,
@@ -66,26 +68,27 @@ async fn check(
     let mut as_of = before;
     let mut others_leaving = 0;
     let mut keys_reverted = 0;
-    for (number, batch) in records.chunks(ERASED_MAX).enumerate() {
-        let Some(answer) = try_out(client, name, batch, before).await? else { break };
-        as_of = answer.place().or(before);
-        others_leaving = answer.others_leaving_log.unwrap_or(0).saturating_sub((number * ERASED_MAX) as u64);
-        keys_reverted += answer.keys_reverted;
+    for (index, batch) in records.chunks(ERASED_MAX).enumerate() {
+        let Some(response) = try_out(client, name, batch, before).await? else { break };
+        as_of = response.place().or(before);
+        others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
+        keys_reverted += response.keys_reverted;
     }
-    // A record that came after the first place may have been lost again without a trace there.
+    // The position `before` does not protect later records. If the timeline has changed, their ids may have been
+    // reassigned.
     if let Some((before, after)) = before.zip(as_of)
         && before.timeline() != after.timeline()
         && records.iter().any(|record| *record > before.id.get())
     {
-        let what =
+        let message =
             format!("the newest records of {name} may have got other numbers meanwhile: choose them again");
-        return Err(Failure::new(Exit::Error, what));
+        return Err(Failure::new(Exit::Error, message));
     }
     if let Some(last) = as_of.map(|place| place.id.get())
-        && let Some(wrong) = records.iter().find(|record| !(1..=last).contains(record))
+        && let Some(unknown_id) = records.iter().find(|record| !(1..=last).contains(record))
     {
         return Err(Failure::usage(format!(
-            "the stream {name} has no record {wrong}: its last one is {last}"
+            "the stream {name} has no record {unknown_id}: its last one is {last}"
         )));
     }
     if keys_reverted > 0 {
@@ -102,35 +105,40 @@ async fn check(
     Ok(as_of)
 }
 
-/// Sends the numbers of some records to the route of erasures.
+/// Posts record ids to the stream's `erasures` route.
 async fn post<T: DeserializeOwned>(
     client: &Client,
     name: &str,
-    (records, as_of): (&[u64], Option<Place>),
-    switches: &[(&str, &str)],
+    records: &[u64],
+    as_of: Option<Place>,
+    flags: &[(&str, &str)],
 ) -> Outcome<T> {
-    let (body, as_of) =
-        (serde_json::to_vec(records).unwrap_or_default(), as_of.map(|place| place.to_string()));
-    let query: Vec<_> =
-        as_of.iter().map(|place| ("as-of", place.as_str())).chain(switches.iter().copied()).collect();
+    let body = serde_json::to_vec(records).unwrap_or_default();
+    let as_of = as_of.map(|place| place.to_string());
+    let mut query = Vec::new();
+    if let Some(as_of) = &as_of {
+        query.push(("as-of", as_of.as_str()));
+    }
+    query.extend_from_slice(flags);
     let request = || client.request(Method::POST, &[name, "erasures"], &query);
     client.ask(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
 }
 
+/// Asks what erasing `records` would do. Returns `None` if the server does not support dry runs.
 async fn try_out(
     client: &Client,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
 ) -> Outcome<Option<Erasing>> {
-    match post(client, name, (records, as_of), &[("dry-run", "true")]).await {
-        // An older daemon knows no dry run. Any other such refusal shows again in the erasure itself.
+    match post(client, name, records, as_of, &[("dry-run", "true")]).await {
+        // Older servers reject `dry-run`. Any other usage error will occur again in the real request.
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
-        answer => answer.map(Some),
+        response => response.map(Some),
     }
 }
 
-/// Erases one batch after the other, and stops at the first that does not leave the table.
+/// Erases the records batch by batch, and stops at the first batch that fails.
 async fn erase(
     client: &Client,
     name: &str,
@@ -141,8 +149,8 @@ async fn erase(
     let mut batches = records.chunks(ERASED_MAX);
     let mut report = erase_batch(client, name, batches.next().unwrap_or_default(), as_of).await?;
     for batch in batches {
-        if let Some(why) = &report.known.failure {
-            let message = format!("only a part of the rows was erased: {why}");
+        if let Some(reason) = &report.known.failure {
+            let message = format!("only a part of the rows was erased: {reason}");
             return Err(
                 Failure::new(Exit::Incomplete, message).hint("remove the cause, and run the command again")
             );
@@ -160,15 +168,16 @@ async fn erase_batch(
 ) -> Outcome<Whole<Erasing>> {
     let mut meter = Meter::new(&client.notes, "erasing");
     loop {
-        let mut report: Whole<Erasing> = post(client, name, (records, as_of), &[]).await?;
+        let mut report: Whole<Erasing> = post(client, name, records, as_of, &[]).await?;
         let opened_ms = report.known.opened_ms;
-        // The log usually follows at once, and is worth the wait.
+        // Also wait for the log, from which the records usually disappear right after the table.
         while report.known.failure.is_none() && (report.known.in_table > 0 || report.known.is_leaving_log()) {
             meter.show(0, None, String::new);
             tokio::time::sleep(PAUSE).await;
             report = client.get(&[name, "erasures"]).await?;
         }
-        // Another daemon has nothing to do either if it has never heard of this erasure.
+        // After a restart or failover, the server may never have received this erasure, and would report no pending
+        // rows either. In that case, submit it again.
         if report.known.opened_ms == opened_ms || report.known.in_table > 0 {
             return Ok(report);
         }
@@ -176,22 +185,24 @@ async fn erase_batch(
 }
 
 fn print_report(name: &str, records: &[u64], report: &Whole<Erasing>, settings: &Settings) -> Outcome<Exit> {
-    let known = &report.known;
+    let status = &report.known;
     let exit = print_object(settings.format, report, || {
-        let erased = (known.in_table == 0)
-            .then(|| ("erased", format!("{} from the table", counted(records.len(), "record"))));
-        let beyond = known.beyond_reach.iter().map(|what| ("not reached", what.clone()));
-        erased
-            .into_iter()
-            .chain(known.sentences().into_iter().map(|what| ("waiting", what)))
-            .chain(beyond)
-            .collect()
+        let mut lines = Vec::new();
+        if status.in_table == 0 {
+            lines.push(("erased", format!("{} from the table", counted(records.len(), "record"))));
+        }
+        lines.extend(status.sentences().into_iter().map(|pending| ("waiting", pending)));
+        lines.extend(status.beyond_reach.iter().map(|location| ("not reached", location.clone())));
+        lines
     })?;
-    known.failure.as_ref().map_or(Ok(exit), |why| {
-        Err(Failure::new(Exit::Incomplete, format!("the erasure is not finished: {why}")).hint(format!(
-            "the daemon has noted it, and tries again; `loghold stream show {name}` has the progress"
-        )))
-    })
+    if let Some(reason) = &status.failure {
+        return Err(Failure::new(Exit::Incomplete, format!("the erasure is not finished: {reason}")).hint(
+            format!(
+                "the daemon has noted it, and tries again; `loghold stream show {name}` has the progress"
+            ),
+        ));
+    }
+    Ok(exit)
 }
 
 impl Erasing {
@@ -203,14 +214,15 @@ impl Erasing {
         self.in_log > 0 && self.log_waits_for.is_none()
     }
 
-    /// Returns a sentence for each place that still has values of erased records.
+    /// Returns a line for each location (table, replaced files, log) that still has data of erased records.
     pub(super) fn sentences(&self) -> Vec<String> {
-        let of =
-            |count: u64, what: String| (count > 0).then(|| format!("{} {what}", counted(count, "record")));
-        let left = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
+        let describe = |count: u64, location: String| {
+            (count > 0).then(|| format!("{} {location}", counted(count, "record")))
+        };
+        let remaining = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
         let stay = match self.files_stay_ms {
             Some(0) => "which are due to be removed".to_owned(),
-            _ => format!("for {left} of the grace"),
+            _ => format!("for {remaining} of the grace"),
         };
         let until = self.log_waits_for.as_ref().map(|names| {
             if self.is_log_kept {
@@ -219,11 +231,11 @@ impl Erasing {
                 format!(", until these consumers have passed them: {names}")
             }
         });
-        let places = [
-            of(self.in_table, "in the table".to_owned()),
-            of(self.in_files, format!("in replaced files and their copies, {stay}")),
-            of(self.in_log, format!("unreadable in the log{}", until.unwrap_or_default())),
+        let locations = [
+            describe(self.in_table, "in the table".to_owned()),
+            describe(self.in_files, format!("in replaced files and their copies, {stay}")),
+            describe(self.in_log, format!("unreadable in the log{}", until.unwrap_or_default())),
         ];
-        places.into_iter().flatten().collect()
+        locations.into_iter().flatten().collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses the rows for `loghold stream erase`, and previews them.
+//! Selects the rows for `loghold stream erase`, and previews them.
 
 use std::path::Path;
 
@@ -25,9 +25,9 @@ const VALUE_CHARS_MAX: usize = 60;
 pub(super) struct Preview {
     pub(super) table: String,
     selected: usize,
-    /// All rows of the table, if the server knows their number.
+    /// The table's total row count, if the server knows it.
     rows: Option<u64>,
-    /// Some of the selected rows, shortened for people.
+    /// A sample of the selected rows, shortened for display.
     sample: Vec<String>,
 }
 
@@ -54,7 +54,8 @@ impl Preview {
     }
 }
 
-/// The rows are spread from the first to the last, so a condition that reaches too far shows. Its columns come first.
+/// Returns sample rows, evenly spaced from the first to the last selected record, so that a condition that is too broad
+/// is noticed. Columns that the condition mentions are shown first.
 async fn sample(client: &Client, name: &str, records: &[u64], condition: &str) -> Outcome<Vec<String>> {
     let positions = (0..SAMPLE_ROWS).map(|step| step * records.len().saturating_sub(1) / (SAMPLE_ROWS - 1));
     let ids: Vec<_> = positions.filter_map(|position| records.get(position)).map(u64::to_string).collect();
@@ -82,35 +83,35 @@ fn shortened(value: Option<&str>) -> String {
     format!("{value:.VALUE_CHARS_MAX$}{ellipsis}")
 }
 
-/// Returns the sorted ids of the rows that match. One query chooses them all, so they come from one snapshot.
+/// Returns the sorted ids of the rows that match. A single query selects them all, so they come from one snapshot.
 pub(super) async fn by_condition(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
-    // SQL also finds a table by a name that is only like its stream's.
+    // Check that the stream exists under exactly this name, because SQL also resolves similar table names.
     let _exists: StreamRow = client.get(&[name]).await?;
-    let reject = |why: &str| {
-        Failure::usage(format!("nothing was erased: {why}"))
+    let reject = |reason: &str| {
+        Failure::usage(format!("nothing was erased: {reason}"))
             .hint("compare a column, as in --where \"id = 7\"")
     };
     if condition.trim().is_empty() {
         return Err(reject("the condition is empty"));
     }
-    // SQL takes each number but 0 for true, so a comparison that was forgotten would erase nearly everything.
+    // SQL treats every nonzero number as true, so a forgotten comparison would erase nearly everything.
     let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
     let (_, types) = cells(client, &sql).await.map_err(of_condition)?;
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
         return Err(reject("the condition gives a value, and not true or false"));
     }
-    // A parenthesis too many would close one of ours, but nothing ends this form by mistake.
+    // The condition is wrapped in CASE instead of parentheses, which a stray `)` in it could close.
     let limit = PENDING_ERASED_MAX + 1;
     let sql =
         format!("SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {limit}");
     let mut csv = Vec::new();
-    let collect = |piece: &[u8]| {
-        csv.extend_from_slice(piece);
+    let collect = |bytes: &[u8]| {
+        csv.extend_from_slice(bytes);
         Ok(())
     };
     ask(client, &sql, Format::Csv, collect).await.map_err(of_condition)?;
     let records =
-        record_numbers::parse(&String::from_utf8_lossy(&csv)).map_err(|why| client.foreign(&why))?;
+        record_numbers::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.foreign(&reason))?;
     if records.is_empty() {
         return Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
     }
@@ -122,8 +123,8 @@ pub(super) fn from_stdin() -> Outcome<Vec<u64>> {
     let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
     let hint = "nothing was erased. Give --where CONDITION, or pipe `loghold query -o raw 'SELECT _record FROM … WHERE …'` into this command";
     let records = record_numbers::parse(&String::from_utf8_lossy(&text))
-        .map_err(|why| Failure::usage(why).hint(hint))?;
-    // The query before may have failed.
+        .map_err(|reason| Failure::usage(reason).hint(hint))?;
+    // Empty input is an error, because the query that feeds the pipe may have failed.
     if records.is_empty() {
         return Err(Failure::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
     }
@@ -133,16 +134,17 @@ pub(super) fn from_stdin() -> Outcome<Vec<u64>> {
 fn within_limit(records: Vec<u64>) -> Outcome<Vec<u64>> {
     match records.get(PENDING_ERASED_MAX) {
         None => Ok(records),
-        Some(beyond) => {
+        Some(first_excess) => {
             let message = format!("nothing was erased: more than {PENDING_ERASED_MAX} rows are selected");
             Err(Failure::usage(message).hint(format!(
-                "add `AND _record < {beyond}`, and continue when `loghold stream show` lists no erasure"
+                "add `AND _record < {first_excess}`, and continue when `loghold stream show` lists no erasure"
             )))
         }
     }
 }
 
-/// Removes the position from a query's error, because it counts the SQL around the condition too.
+/// Converts a query error, and removes its line and column, which refer to the generated SQL instead of the user's
+/// condition.
 fn of_condition(failure: Failure) -> Failure {
     let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
     let cause =

@@ -1,4 +1,4 @@
-//! `Input`: a file or a pipe with records. A file is read twice: first to find its faults, then to append it.
+//! The inputs of `loghold append`: files and pipes. A file is read twice: first to validate it, then to append it.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -16,11 +16,13 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::input::{open, shown};
 use crate::terminal::notes::Notes;
 
-/// The beginning of a pipe is checked like a file: so many bytes, or what comes in this time after the first.
+/// A pipe can be read only once, so only a prefix is validated up front: at most this many bytes, or what arrives
+/// within this time after the first read.
 const HEAD_BYTES_MAX: usize = 8 << 20;
 const HEAD_TIME_MAX: Duration = Duration::from_millis(300);
 
-/// An object that wraps a batch is in memory as a whole, because its other keys may follow the batch.
+/// The size limit of a JSON object that wraps a batch (`--each`). The whole object is buffered, because its other keys
+/// may follow the batch.
 const WRAPPER_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug)]
@@ -32,56 +34,66 @@ pub(super) struct Input {
     checked: Option<Checked>,
 }
 
-/// What the first reading of a file has found.
+/// The result of the validation pass over a file.
 #[derive(Debug)]
 struct Checked {
-    /// Stdin may stand in the middle of its file. What a file gains after its check is not read.
+    /// The validated byte range. Redirected stdin may start in the middle of a file. Bytes that are appended to the
+    /// file after validation are not read.
     start: u64,
     bytes: u64,
     survey: Survey,
 }
 
-/// Counts the bytes that are read.
-struct Counted<'a, R>(R, &'a Cell<u64>);
+/// A reader that adds the number of bytes it reads to a counter.
+struct Counted<'a, R> {
+    inner: R,
+    bytes_read: &'a Cell<u64>,
+}
 
-/// Stands for the part of a pipe that has not come yet.
+/// A reader that always fails. It stands in for the rest of a pipe, so that a parser does not mistake the end of the
+/// prefix for the end of the input.
 struct Unfinished;
 
 impl Input {
-    /// Reads a file to its end, and says what its owner should know. A pipe is left as it is.
+    /// Validates a whole file, and prints notes on how it is interpreted. A pipe is not read.
     pub(super) fn check(
         path: &Path,
-        (format, each): (Format, Option<Each>),
+        format: Format,
+        each: Option<Each>,
         notes: &Notes,
-        mut show: impl FnMut(u64, u64),
+        mut on_progress: impl FnMut(u64, u64),
     ) -> Outcome<Input> {
         let mut input = Input { path: path.to_owned(), format, each, checked: None };
-        // Opening a named pipe would wait for its writer, and closing it again would end that writer.
-        let found = if input.is_stdin() { input.open()?.metadata() } else { path.metadata() };
-        let found = found.map_err(|error| input.unreadable(&error))?;
-        if found.is_dir() {
+        // Use `stat`: opening a named pipe would block until it has a writer, and closing it again would kill that
+        // writer.
+        let metadata = if input.is_stdin() { input.open()?.metadata() } else { path.metadata() };
+        let metadata = metadata.map_err(|error| input.unreadable(&error))?;
+        if metadata.is_dir() {
             return Err(
                 Failure::usage(format!("{} is a directory", shown(path))).hint("name the files in it")
             );
         }
-        if !found.is_file() {
+        if !metadata.is_file() {
             return Ok(input);
         }
-        let (mut file, read) = (input.open()?, Cell::new(0));
+        let mut file = input.open()?;
+        let bytes_read = Cell::new(0);
         let start = file.stream_position().map_err(|error| input.unreadable(&error))?;
-        let mut records = input.records(Counted(file, &read))?;
-        let (mut last, mut is_empty) = (0, true);
+        let mut records = input.records(Counted { inner: file, bytes_read: &bytes_read })?;
+        let mut bytes_reported = 0;
+        let mut is_empty = true;
         while records.next_record().map_err(|error| input.faulty(&error))?.is_some() {
             is_empty = false;
-            if std::mem::replace(&mut last, read.get()) != last {
-                show(last, found.len());
+            if bytes_read.get() != bytes_reported {
+                bytes_reported = bytes_read.get();
+                on_progress(bytes_reported, metadata.len());
             }
         }
         input.tell(&records, notes);
         if is_empty {
             notes.say(&format!("{} has no records", shown(path)));
         }
-        input.checked = Some(Checked { start, bytes: read.get(), survey: records.survey() });
+        input.checked = Some(Checked { start, bytes: bytes_read.get(), survey: records.survey() });
         Ok(input)
     }
 
@@ -94,43 +106,56 @@ impl Input {
         self.each.is_some()
     }
 
-    /// Passes each record on, and adds the bytes that it reads to `read`.
-    pub(super) fn read(&self, notes: &Notes, read: &Cell<u64>, mut take: impl FnMut(&[u8])) -> Outcome<()> {
+    /// Calls `on_record` with each record, and adds the number of bytes read to `bytes_read`.
+    pub(super) fn read(
+        &self,
+        notes: &Notes,
+        bytes_read: &Cell<u64>,
+        mut on_record: impl FnMut(&[u8]),
+    ) -> Outcome<()> {
         let mut file = self.open()?;
         let (bytes, survey): (Box<dyn Read>, _) = if let Some(checked) = &self.checked {
             file.seek(SeekFrom::Start(checked.start)).map_err(|error| self.unreadable(&error))?;
             (Box::new(file.take(checked.bytes)), checked.survey.clone())
         } else {
-            let (head, has_ended) = head_of(&mut file).map_err(|error| self.unreadable(&error))?;
-            let survey = self.check_head(&head, has_ended)?;
-            // A terminal would wait for a second ^D.
-            (Box::new(Cursor::new(head).chain(file.take(if has_ended { 0 } else { u64::MAX }))), survey)
+            let (prefix, has_ended) = head_of(&mut file).map_err(|error| self.unreadable(&error))?;
+            let survey = self.check_head(&prefix, has_ended)?;
+            // Do not read again after EOF: a terminal would wait for a second Ctrl-D.
+            (Box::new(Cursor::new(prefix).chain(file.take(if has_ended { 0 } else { u64::MAX }))), survey)
         };
-        let mut records = self.records(Counted(bytes, read))?.knowing(survey);
-        // A pipe may never end, so it is described at its beginning, and what is new at its end.
-        let told = if self.checked.is_some() { None } else { Some(self.tell(&records, notes)) };
+        let mut records = self.records(Counted { inner: bytes, bytes_read })?.knowing(survey);
+        // A pipe may never end, so print its notes at the start, and any new ones at the end.
+        let printed = if self.checked.is_some() { None } else { Some(self.tell(&records, notes)) };
         while let Some(record) = records.next_record().map_err(|error| self.faulty(&error))? {
-            take(record);
+            on_record(record);
         }
-        if let Some(told) = told {
-            self.remarks(&records)
-                .iter()
-                .filter(|remark| !told.contains(remark))
-                .for_each(|remark| notes.say(remark));
+        if let Some(printed) = printed {
+            for remark in self.remarks(&records) {
+                if !printed.contains(&remark) {
+                    notes.say(&remark);
+                }
+            }
         }
         Ok(())
     }
 
-    fn check_head(&self, head: &[u8], has_ended: bool) -> Outcome<Survey> {
-        let bytes = head.chain(Unfinished.take(u64::from(!has_ended)));
+    /// Validates the prefix of a pipe. If the pipe has not ended, the last record of the prefix may be incomplete.
+    fn check_head(&self, prefix: &[u8], has_ended: bool) -> Outcome<Survey> {
+        let bytes = prefix.chain(Unfinished.take(u64::from(!has_ended)));
         let mut survey = Survey::default();
-        let read = self.open_records(bytes).and_then(|mut records| {
-            let end = std::iter::from_fn(|| records.next_record().map(|record| record.map(drop)).transpose())
-                .collect();
+        let validate = || {
+            let mut records = self.open_records(bytes)?;
+            let result = loop {
+                match records.next_record() {
+                    Ok(Some(_)) => {}
+                    Ok(None) => break Ok(()),
+                    Err(error) => break Err(error),
+                }
+            };
             survey = records.survey();
-            end
-        });
-        match read {
+            result
+        };
+        match validate() {
             Err(intake::Error::Unreadable(_)) if !has_ended => Ok(survey),
             Err(error) => Err(self.faulty(&error)),
             Ok(()) => Ok(survey),
@@ -166,8 +191,12 @@ impl Input {
             ),
             _ => None,
         };
-        let remarks = guess.map(str::to_owned).into_iter().chain(records.notes());
-        remarks.map(|remark| format!("{}: {remark}", shown(&self.path))).collect()
+        let mut remarks = Vec::new();
+        if let Some(guess) = guess {
+            remarks.push(guess.to_owned());
+        }
+        remarks.extend(records.notes());
+        remarks.iter().map(|remark| format!("{}: {remark}", shown(&self.path))).collect()
     }
 
     fn is_stdin(&self) -> bool {
@@ -198,8 +227,10 @@ impl Input {
 }
 
 impl<R: Read> Read for Counted<'_, R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.0.read(into).inspect(|read| self.1.set(self.1.get() + *read as u64))
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.inner.read(buffer)?;
+        self.bytes_read.set(self.bytes_read.get() + len as u64);
+        Ok(len)
     }
 }
 
@@ -214,21 +245,25 @@ fn record_bytes_max() -> usize {
     rtrans::Options::default().record_bytes_max as usize - LENGTH_BYTES
 }
 
-/// Returns the beginning of a pipe, and whether that is all of it.
+/// Reads the prefix of a pipe. Also returns whether the pipe has ended.
 fn head_of(pipe: &mut File) -> io::Result<(Vec<u8>, bool)> {
-    let (clock, mut head, mut chunk, mut due) = (Clock::system(), Vec::new(), vec![0; 64 << 10], None);
-    while head.len() < HEAD_BYTES_MAX {
-        let read = match pipe.read(&mut chunk) {
-            Ok(0) => return Ok((head, true)),
+    let clock = Clock::system();
+    let mut prefix = Vec::new();
+    let mut buffer = vec![0; 64 << 10];
+    let mut deadline = None;
+    while prefix.len() < HEAD_BYTES_MAX {
+        let read = match pipe.read(&mut buffer) {
+            Ok(0) => return Ok((prefix, true)),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
             read => read?,
         };
-        head.extend(chunk.iter().take(read));
-        let left = due.get_or_insert(clock.monotonic() + HEAD_TIME_MAX).saturating_sub(clock.monotonic());
-        let wait = Timespec::try_from(left).map_err(io::Error::other)?;
-        if left.is_zero() || poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&wait)) != Ok(1) {
+        prefix.extend(buffer.iter().take(read));
+        let remaining =
+            deadline.get_or_insert(clock.monotonic() + HEAD_TIME_MAX).saturating_sub(clock.monotonic());
+        let wait = Timespec::try_from(remaining).map_err(io::Error::other)?;
+        if remaining.is_zero() || poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&wait)) != Ok(1) {
             break;
         }
     }
-    Ok((head, false))
+    Ok((prefix, false))
 }

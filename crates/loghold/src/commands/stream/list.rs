@@ -1,4 +1,4 @@
-//! `loghold streams`: lists the streams of a daemon.
+//! `loghold streams`: lists the streams of a server.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) fn run(server: &ServerArguments, settings: &Settings) -> Outcome<Exit
     print_rows(settings.format, &HEADINGS, &streams, |stream| cells(stream).into())
 }
 
-/// Returns the cells below [`HEADINGS`].
+/// Returns a stream's table row, in the order of [`HEADINGS`].
 pub(crate) fn cells(row: &StreamRow) -> [String; 9] {
     let decimals = if row.rate > 0.0 && row.rate < 10.0 { 2 } else { 0 };
     [

@@ -1,4 +1,4 @@
-//! `loghold stream accept-loss`: gives up what the store of a stream has lost.
+//! `loghold stream accept-loss`: acknowledges that data in a stream's store is permanently lost.
 
 use reqwest::Method;
 
@@ -14,12 +14,13 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 }
 
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let look = || ask(&Method::GET, name, server, settings);
-    let found = look()?;
-    if found.is_empty() {
-        return found.print(settings.format);
+    let find_loss = || ask(&Method::GET, name, server, settings);
+    let report = find_loss()?;
+    if report.is_empty() {
+        return report.print(settings.format);
     }
-    found.confirm(look).and_then(|()| run(name, server, settings))
+    report.confirm(find_loss)?;
+    run(name, server, settings)
 }
 
 fn ask(method: &Method, name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<LossReport> {

@@ -1,4 +1,4 @@
-//! The commands about streams. Each is a client of the daemon's HTTP API.
+//! The commands for streams. Each is a client of the server's HTTP API.
 
 pub(crate) mod append;
 mod batches;
@@ -31,8 +31,8 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
             pin::run(&stream.name, column, kind, server, settings)
         }
         StreamCommand::Pin { stream, server, .. } => pin::cancel(&stream.name, server, settings),
-        StreamCommand::Set { stream, settings: wanted, yes, server } => {
-            set::run(&stream.name, wanted, *yes, server, settings)
+        StreamCommand::Set { stream, settings: changes, yes, server } => {
+            set::run(&stream.name, changes, *yes, server, settings)
         }
         StreamCommand::Erase(arguments) => erase::run(arguments, settings),
         StreamCommand::AcceptLoss { stream, yes: true, server } => loss::run(&stream.name, server, settings),

@@ -1,4 +1,5 @@
-//! `loghold stream pin`: chooses the type of a column, and waits until the table has it. It also cancels that.
+//! `loghold stream pin`: sets a pin (a type override) for a column, and waits until the table has the new type. It can
+//! also cancel a pin in progress.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::process::exit::{Exit, Outcome};
 use crate::process::runtime::runtime;
 use crate::terminal::output::print_object;
 
-/// How often the command shows that it still waits.
+/// How often the progress line is updated while the request is pending.
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) fn run(
@@ -28,16 +29,16 @@ pub(super) fn run(
     let client = Client::new(server, settings)?;
     let request = || client.request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
     let report: Whole<Stream> = runtime()?.block_on(async {
-        let (mut meter, mut answer) =
-            (Meter::new(&client.notes, "writing the rows again"), Box::pin(client.ask(request)));
+        let mut meter = Meter::new(&client.notes, "writing the rows again");
+        let mut response = Box::pin(client.ask(request));
         loop {
-            match tokio::time::timeout(SHOW_EVERY, &mut answer).await {
+            match tokio::time::timeout(SHOW_EVERY, &mut response).await {
                 Ok(report) => return report,
                 Err(_) => meter.show(0, None, String::new),
             }
         }
     })?;
-    // A pin makes the stream if there is none, so a mistyped name would go unnoticed.
+    // A pin creates the stream if it does not exist, so a mistyped name would otherwise go unnoticed.
     if report.known.next == 1 {
         client
             .notes
@@ -46,7 +47,7 @@ pub(super) fn run(
     print_report(&report, server, settings.format)
 }
 
-/// The answer to a cancellation.
+/// The response to a request that cancels pins.
 #[derive(Debug, Deserialize)]
 struct Cancelled {
     cancelled: Vec<String>,

@@ -1,4 +1,4 @@
-//! `loghold query`: has the daemon answer SQL, and prints the rows.
+//! `loghold query`: runs a SQL query on the server, and prints the rows.
 
 use std::io::{IsTerminal, stdin, stdout};
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::terminal::output::{print, print_rows};
 
 const SQL_BYTES_MAX: usize = 1 << 20;
 
-/// So many of the last bytes of an answer have the reason why it has broken off.
+/// How many trailing bytes of a response are searched for the error message of an aborted query.
 const REASON_BYTES_MAX: usize = 4096;
 
 type Row = Vec<Option<String>>;
@@ -42,42 +42,48 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> Outcome<Ex
         (Output::Csv, _) => Format::Csv,
         (_, OutputFormat::Json) => Format::Json,
         (_, OutputFormat::Jsonl) => Format::Lines,
-        (_, format) => return print_cells(format, runtime()?.block_on(cells(&client, &sql))?),
+        (_, format) => {
+            let (headings, rows) = runtime()?.block_on(cells(&client, &sql))?;
+            return print_cells(format, &headings, &rows);
+        }
     };
-    runtime()?.block_on(ask(&client, &sql, format, |piece| print(|out| out.write_all(piece)).map(drop)))?;
+    runtime()?.block_on(ask(&client, &sql, format, |bytes| print(|out| out.write_all(bytes)).map(drop)))?;
     Ok(Exit::Done)
 }
 
-fn print_cells(format: OutputFormat, (headings, rows): (Vec<Heading>, Vec<Row>)) -> Outcome<Exit> {
-    let texts = |row: &Row, null: &str| {
+fn print_cells(format: OutputFormat, headings: &[Heading], rows: &[Row]) -> Outcome<Exit> {
+    let to_strings = |row: &Row, null: &str| {
         row.iter().map(|cell| cell.as_deref().unwrap_or(null).to_owned()).collect::<Vec<_>>()
     };
     if format == OutputFormat::Raw {
-        return print(|out| rows.iter().try_for_each(|row| writeln!(out, "{}", texts(row, "").join("\t"))));
+        return print(|out| {
+            rows.iter().try_for_each(|row| writeln!(out, "{}", to_strings(row, "").join("\t")))
+        });
     }
     let names: Vec<&str> = headings.iter().map(|heading| heading.name.as_str()).collect();
-    print_rows(format, &names, &rows, |row| texts(row, "NULL"))
+    print_rows(format, &names, rows, |row| to_strings(row, "NULL"))
 }
 
-/// Returns the whole answer as texts.
+/// Runs a query, and returns its columns and all rows, with each value as a string.
 pub(super) async fn cells(client: &Client, sql: &str) -> Outcome<(Vec<Heading>, Vec<Row>)> {
-    let mut answer = Vec::new();
-    let keep = |piece: &[u8]| {
-        answer.extend_from_slice(piece);
+    let mut response = Vec::new();
+    let collect = |bytes: &[u8]| {
+        response.extend_from_slice(bytes);
         Ok(())
     };
-    ask(client, sql, Format::Cells, keep).await?;
-    let foreign = |error: serde_json::Error| client.foreign(&error.to_string());
-    let mut lines = answer.split_inclusive(|byte| *byte == b'\n');
-    let headings = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(foreign)?;
-    Ok((headings, lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(foreign)?))
+    ask(client, sql, Format::Cells, collect).await?;
+    let parse_error = |error: serde_json::Error| client.foreign(&error.to_string());
+    let mut lines = response.split_inclusive(|byte| *byte == b'\n');
+    let headings = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(parse_error)?;
+    Ok((headings, lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(parse_error)?))
 }
 
+/// Runs a query, and streams the response body to `on_bytes`. Fails if the response is incomplete.
 pub(super) async fn ask(
     client: &Client,
     sql: &str,
     format: Format,
-    mut take: impl FnMut(&[u8]) -> Outcome<()>,
+    mut on_bytes: impl FnMut(&[u8]) -> Outcome<()>,
 ) -> Outcome<()> {
     let body = serde_json::json!({ "sql": sql }).to_string();
     let request = || {
@@ -86,24 +92,28 @@ pub(super) async fn ask(
             .header(ACCEPT, media_type(format))
             .body(body.clone())
     };
-    let (mut answer, mut last) = (client.open(request).await?, Vec::new());
-    let is_whole = loop {
-        let piece = match answer.chunk().await {
-            Ok(Some(piece)) => piece,
+    let mut response = client.open(request).await?;
+    let mut trailer = Vec::new();
+    let is_complete = loop {
+        let bytes = match response.chunk().await {
+            Ok(Some(bytes)) => bytes,
             end => break end.is_ok(),
         };
-        take(&piece)?;
-        last.extend_from_slice(&piece);
-        last.drain(..last.len().saturating_sub(REASON_BYTES_MAX));
+        on_bytes(&bytes)?;
+        trailer.extend_from_slice(&bytes);
+        trailer.drain(..trailer.len().saturating_sub(REASON_BYTES_MAX));
     };
-    // A value may have the same words, but its quote is closed. Only the binary format could end otherwise.
-    let last = String::from_utf8_lossy(&last);
-    let reason = last
+    // The server reports an error in mid-response by appending `BROKEN_OFF` and the reason. A value may contain the
+    // same text, but is then followed by a closing quote or, in Parquet, by the final `PAR1` magic.
+    let trailer = String::from_utf8_lossy(&trailer);
+    let reason = trailer
         .rsplit_once(BROKEN_OFF)
         .map(|(_, reason)| reason)
         .filter(|reason| !reason.contains('"') && !reason.ends_with("PAR1"));
-    match reason.or((!is_whole).then_some("the connection was lost")) {
-        Some(reason) => Err(Failure::new(Exit::Incomplete, format!("the answer is incomplete: {reason}"))),
-        None => Ok(()),
-    }
+    let reason = match reason {
+        Some(reason) => reason,
+        None if is_complete => return Ok(()),
+        None => "the connection was lost",
+    };
+    Err(Failure::new(Exit::Incomplete, format!("the answer is incomplete: {reason}")))
 }

@@ -1,5 +1,5 @@
-//! A question before a stream loses rows. A person may take long to answer, so the yes counts only for the stream
-//! that was there before.
+//! The confirmation prompt before a stream loses rows. The user may take long to reply, so the confirmation is void if
+//! the stream was replaced by another one with the same name in the meantime.
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
@@ -9,17 +9,17 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::runtime;
 use crate::terminal::confirm::confirm;
 
-/// Asks whether to do what `action` says about the stream. Returns the stream that the yes is for.
+/// Asks the user to confirm the operation that `action` describes. Returns the stream that was confirmed.
 pub(super) fn confirm_for(
     name: &str,
     action: impl FnOnce(&Stream) -> String,
     server: &ServerArguments,
     settings: &Settings,
 ) -> Outcome<Stream> {
-    let look = || runtime()?.block_on(Client::new(server, settings)?.get::<Stream>(&[name]));
-    let before = look()?;
+    let fetch_stream = || runtime()?.block_on(Client::new(server, settings)?.get::<Stream>(&[name]));
+    let before = fetch_stream()?;
     confirm(&action(&before))?;
-    if before.id.is_some() && look()?.id != before.id {
+    if before.id.is_some() && fetch_stream()?.id != before.id {
         return Err(Failure::new(
             Exit::Error,
             format!("nothing was removed: {name} is another stream by now"),

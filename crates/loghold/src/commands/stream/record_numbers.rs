@@ -1,18 +1,18 @@
-//! Reads the numbers of records as SQL engines print them. Pure.
+//! Parses record ids from the output of SQL engines. Does no I/O.
 //!
-//! A misread number would erase another row for good, so everything is refused that could be something else.
+//! A misread id would permanently erase the wrong row, so all ambiguous input is rejected.
 
 use serde_json::{Deserializer, Value};
 
 const COLUMN: &str = "_record";
 
-/// Reads one number on each line, below the header `_record` or none; or JSON with that key. Returns them in order,
-/// each once.
+/// Parses one id per line, with an optional `_record` header, or JSON with the key `_record`. Returns the ids sorted
+/// and deduplicated.
 pub(super) fn parse(text: &str) -> Result<Vec<u64>, String> {
-    let mut numbers = if text.trim_start().starts_with(['[', '{']) { of_json(text) } else { of_lines(text) }?;
-    numbers.sort_unstable();
-    numbers.dedup();
-    Ok(numbers)
+    let mut ids = if text.trim_start().starts_with(['[', '{']) { of_json(text) } else { of_lines(text) }?;
+    ids.sort_unstable();
+    ids.dedup();
+    Ok(ids)
 }
 
 fn of_lines(text: &str) -> Result<Vec<u64>, String> {
@@ -22,14 +22,15 @@ fn of_lines(text: &str) -> Result<Vec<u64>, String> {
     lines.next_if(|(line, _)| *line == COLUMN);
     let shown = |line: &str| line.chars().take(40).collect::<String>();
     lines
-        .map(|(line, place)| {
-            number(line).ok_or_else(|| format!("line {place} is no value of {COLUMN}: {:?}", shown(line)))
+        .map(|(line, line_number)| {
+            number(line)
+                .ok_or_else(|| format!("line {line_number} is no value of {COLUMN}: {:?}", shown(line)))
         })
         .collect()
 }
 
 fn of_json(text: &str) -> Result<Vec<u64>, String> {
-    let mut numbers = Vec::new();
+    let mut ids = Vec::new();
     for value in Deserializer::from_str(text).into_iter() {
         let rows = match value.map_err(|error| format!("the input is no JSON: {error}"))? {
             Value::Array(rows) => rows,
@@ -38,16 +39,16 @@ fn of_json(text: &str) -> Result<Vec<u64>, String> {
         for row in rows {
             let cell = if row.is_object() { row.get(COLUMN) } else { Some(&row) };
             // Some engines put long numbers into quotes.
-            let found = cell.and_then(|cell| cell.as_u64().or_else(|| number(cell.as_str()?)));
-            numbers
-                .push(found.ok_or_else(|| format!("row {} has no number in {COLUMN}", numbers.len() + 1))?);
+            let id = cell.and_then(|cell| cell.as_u64().or_else(|| number(cell.as_str()?)));
+            let id = id.ok_or_else(|| format!("row {} has no number in {COLUMN}", ids.len() + 1))?;
+            ids.push(id);
         }
     }
-    Ok(numbers)
+    Ok(ids)
 }
 
 fn number(text: &str) -> Option<u64> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
 #[cfg(test)]

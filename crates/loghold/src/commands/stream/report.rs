@@ -1,4 +1,4 @@
-//! What the commands read of the daemon's reports about streams. With `-o json`, they print a report as it came.
+//! The parts of the server's stream reports that the commands use. With `-o json`, commands print the full response.
 
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{ConsumerReport, StreamRow};
 
-/// A report with the fields that a command reads, and with all that the daemon has sent.
+/// A parsed response together with its original JSON. It serializes as the original, so unknown fields are preserved.
 #[derive(Debug)]
 pub(super) struct Whole<T> {
     pub(super) known: T,
@@ -17,7 +17,7 @@ pub(super) struct Whole<T> {
 pub(super) struct Stream {
     #[serde(flatten)]
     pub(super) row: StreamRow,
-    /// The directory of its log.
+    /// The directory of the stream's log.
     pub(super) path: Option<String>,
     pub(super) first: Option<u64>,
     pub(super) next: u64,
@@ -27,14 +27,15 @@ pub(super) struct Stream {
     #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
-    /// An earlier daemon sends neither of these.
+    /// Older servers send neither `id` nor `settings`.
     pub(super) id: Option<String>,
     #[serde(default)]
     pub(super) settings: Vec<SettingReport>,
     pub(super) erasing: Option<Erasing>,
 }
 
-/// Each count is of records whose values may still be in that place.
+/// The progress of a stream's erasures. Each `in_*` field counts the erased records whose data may still be in that
+/// location.
 #[derive(Debug, Deserialize)]
 pub(super) struct Erasing {
     pub(super) in_table: u64,
@@ -47,7 +48,7 @@ pub(super) struct Erasing {
     pub(super) others_leaving_log: Option<u64>,
     #[serde(default)]
     pub(super) keys_reverted: u64,
-    /// An earlier daemon sends neither of these.
+    /// Older servers send neither `as_of` nor `opened_ms`.
     pub(super) as_of: Option<String>,
     pub(super) opened_ms: Option<u64>,
     pub(super) failure: Option<String>,
@@ -56,9 +57,9 @@ pub(super) struct Erasing {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Column {
-    /// The place of its values in a record, as a pin takes it.
+    /// The path of the column's values in a record, as `loghold stream pin` takes it.
     pub(super) path: String,
-    /// Its name in SQL.
+    /// The column's name in SQL.
     pub(super) name: String,
     #[serde(rename = "type")]
     pub(super) kind: String,
@@ -69,19 +70,19 @@ pub(super) struct Column {
     pub(super) misfits: u64,
     pub(super) first_misfit: Option<u64>,
     pub(super) conversions: u64,
-    /// The type of the pin that would mend it.
+    /// The type that a pin (a type override) would need to resolve the column's misfits (type mismatches).
     pub(super) mend: Option<String>,
 }
 
 impl<'de, T: serde::de::DeserializeOwned> Deserialize<'de> for Whole<T> {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Whole<T>, D::Error> {
-        let all = Value::deserialize(from)?;
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Whole<T>, D::Error> {
+        let all = Value::deserialize(deserializer)?;
         Ok(Whole { known: T::deserialize(&all).map_err(serde::de::Error::custom)?, all })
     }
 }
 
 impl<T> Serialize for Whole<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.all.serialize(to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.all.serialize(serializer)
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
     remove(name, None, server, settings)
 }
 
-/// Asks the user first. Without a terminal there is nobody to ask, so nothing is removed.
+/// Asks for confirmation first. Without a terminal, fails and removes nothing.
 pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
     let action = |Stream { row, .. }: &Stream| {
         let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
@@ -30,29 +30,34 @@ pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &
     remove(name, confirm_for(name, action, server, settings)?.id, server, settings)
 }
 
-/// Removes the stream with this id, or else the one that has the name now. No repetition of the request reaches a later one.
+/// Removes the stream with this id, or else the stream that currently has this name. The request carries the id, so a
+/// retry cannot remove a newer stream with the same name.
 fn remove(name: &str, id: Option<String>, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let (client, runtime, sent) = (Client::new(server, settings)?, runtime()?, Cell::new(0));
+    let client = Client::new(server, settings)?;
+    let runtime = runtime()?;
+    let attempts = Cell::new(0);
     let id = id.or(runtime.block_on(id_of(&client, name))?);
     let request = || {
-        sent.set(sent.get() + 1);
+        attempts.set(attempts.get() + 1);
         client.request(Method::DELETE, &[name], id.as_deref().map(|id| ("id", id)).as_slice())
     };
-    let was_there = id.as_deref().is_some_and(|id| id != NO_ID);
+    let existed = id.as_deref().is_some_and(|id| id != NO_ID);
     let removed: Value = match runtime.block_on(client.ask(request)) {
-        // The answer to an earlier try is lost.
-        Err(gone) if gone.exit == Exit::NotFound && was_there && sent.get() > 1 => json!({ "removed": name }),
-        answer => answer?,
+        // An earlier attempt removed the stream, and its response was lost.
+        Err(error) if error.exit == Exit::NotFound && existed && attempts.get() > 1 => {
+            json!({ "removed": name })
+        }
+        response => response?,
     };
     client.notes.say("backups keep their copies, and so do machines that keep chunks of its store");
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 
-/// `None` if the daemon is an older one, which knows no ids.
+/// Looks up a stream's id with a dry run. Returns `None` for an older server without stream ids.
 async fn id_of(client: &Client, name: &str) -> Outcome<Option<String>> {
     match client.ask::<Value>(|| client.request(Method::DELETE, &[name], &[("dry-run", "true")])).await {
-        Ok(answer) => Ok(answer.get("id").and_then(Value::as_str).map(str::to_owned)),
-        // The removal itself reports that, once the bucket has the end of an earlier one.
+        Ok(response) => Ok(response.get("id").and_then(Value::as_str).map(str::to_owned)),
+        // The real request reports the missing stream, but only once an earlier removal is durable in the bucket.
         Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
         Err(failure) => Err(failure),
@@ -67,10 +72,11 @@ pub(super) fn consumer(
 ) -> Outcome<Exit> {
     let client = Client::new(server, settings)?;
     let request = || client.request(Method::DELETE, &[stream, "consumers", name], &[]);
-    let left: Value = runtime()?.block_on(client.ask(request)).inspect_err(|failure| {
-        if failure.exit == Exit::NotFound {
-            client.doubt_nothing_done("removed the consumer");
-        }
-    })?;
-    print_object(settings.format, &left, || vec![("removed", format!("the consumer {name} of {stream}"))])
+    let result: Outcome<Value> = runtime()?.block_on(client.ask(request));
+    if let Err(failure) = &result
+        && failure.exit == Exit::NotFound
+    {
+        client.doubt_nothing_done("removed the consumer");
+    }
+    print_object(settings.format, &result?, || vec![("removed", format!("the consumer {name} of {stream}"))])
 }

@@ -1,4 +1,4 @@
-//! `loghold stream set`: stores settings of a stream, and asks first if they would remove rows.
+//! `loghold stream set`: updates stream settings, and asks for confirmation if they would delete rows.
 
 use quantity::counted;
 use reqwest::Method;
@@ -15,26 +15,31 @@ use crate::terminal::output::print_object;
 
 pub(super) fn run(
     name: &str,
-    wanted: &[Setting],
+    changes: &[Setting],
     yes: bool,
     server: &ServerArguments,
     settings: &Settings,
 ) -> Outcome<Exit> {
-    let (client, runtime) = (Client::new(server, settings)?, runtime()?);
-    let ask = |switch: Option<&str>| -> Outcome<SetReport> {
-        let query = wanted.iter().map(|setting| (setting.name(), setting.value()));
-        let query: Vec<_> = query.chain(switch.map(|switch| (switch, "true"))).collect();
+    let client = Client::new(server, settings)?;
+    let runtime = runtime()?;
+    let send = |flag: Option<&str>| -> Outcome<SetReport> {
+        let mut query: Vec<_> = changes.iter().map(|setting| (setting.name(), setting.value())).collect();
+        if let Some(flag) = flag {
+            query.push((flag, "true"));
+        }
         runtime.block_on(client.ask(|| client.request(Method::PATCH, &[name], &query)))
     };
-    let rows = if yes { 0 } else { ask(Some("dry-run"))?.rows_removed_max };
+    let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
         let action = format!("remove up to {} of {name} for good", counted(rows, "row"));
         confirm_for(name, |_| action, server, settings)?;
     }
-    let report = ask((yes || rows > 0).then_some("yes"))?;
+    let report = send((yes || rows > 0).then_some("yes"))?;
     print_object(settings.format, &report, || {
-        let removed = (report.rows_removed_max > 0)
-            .then(|| ("removing", format!("up to {}", counted(report.rows_removed_max, "row"))));
-        report.settings.iter().map(SettingReport::line).chain(removed).collect()
+        let mut lines: Vec<_> = report.settings.iter().map(SettingReport::line).collect();
+        if report.rows_removed_max > 0 {
+            lines.push(("removing", format!("up to {}", counted(report.rows_removed_max, "row"))));
+        }
+        lines
     })
 }

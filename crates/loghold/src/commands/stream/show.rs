@@ -1,4 +1,5 @@
-//! `loghold stream show`: prints a stream's columns, and what its owner should know about them.
+//! `loghold stream show`: prints a stream's statistics, settings and columns, with notes on renamed columns, widened
+//! types and misfits (type mismatches).
 
 use quantity::{counted, shell_word};
 use streams::SEALER;
@@ -25,31 +26,7 @@ pub(super) fn print_report(
     format: OutputFormat,
 ) -> Outcome<Exit> {
     let stream = &report.known;
-    print_object(format, report, || {
-        let names = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
-        // The lines about unsealed records say how far the sealer is.
-        let consumers = stream.consumers.iter().filter(|consumer| consumer.name != SEALER).map(|consumer| {
-            ("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record")))
-        });
-        let expire = (!stream.expire.is_empty()).then(|| ("expire", stream.expire.join(", ")));
-        let erasing = stream.erasing.iter().flat_map(|erasing| {
-            erasing
-                .sentences()
-                .into_iter()
-                .chain(erasing.failure.iter().map(|why| format!("it fails: {why}")))
-        });
-        names
-            .into_iter()
-            .zip(cells(&stream.row))
-            .chain(stream.path.clone().map(|path| ("log", path)))
-            .chain([("store", stream.store.clone())])
-            .chain(stream.id.clone().map(|id| ("id", id)))
-            .chain(expire)
-            .chain(stream.settings.iter().map(SettingReport::line))
-            .chain(erasing.map(|what| ("erasing", what)))
-            .chain(consumers)
-            .collect()
-    })?;
+    print_object(format, report, || summary_lines(stream))?;
     if format != OutputFormat::Table {
         return Ok(Exit::Done);
     }
@@ -58,7 +35,7 @@ pub(super) fn print_report(
     print_rows(format, &["COLUMN", "TYPE", "SINCE", "MISFITS", "CONVERTED"], &columns, Clone::clone)?;
     let address = server.server.as_str().trim_end_matches('/');
     let option = if address == SERVER { String::new() } else { format!(" --server {}", shell_word(address)) };
-    // These come last, where a long list of columns cannot push them off the screen.
+    // Print the notes last, so that a long column list cannot push them off the screen.
     let remarks = stream.columns.iter().flat_map(|column| remarks(&stream.row.name, column, &option));
     let remarks: Vec<String> =
         remarks.chain(stream.notes.iter().map(|note| format!("note: {note}"))).collect();
@@ -66,6 +43,34 @@ pub(super) fn print_report(
         out.write_all(if remarks.is_empty() { b"" } else { b"\n" })?;
         remarks.iter().try_for_each(|remark| writeln!(out, "{}", plain(remark)))
     })
+}
+
+fn summary_lines(stream: &Stream) -> Vec<(&'static str, String)> {
+    let labels = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
+    let mut lines: Vec<_> = labels.into_iter().zip(cells(&stream.row)).collect();
+    if let Some(path) = &stream.path {
+        lines.push(("log", path.clone()));
+    }
+    lines.push(("store", stream.store.clone()));
+    if let Some(id) = &stream.id {
+        lines.push(("id", id.clone()));
+    }
+    if !stream.expire.is_empty() {
+        lines.push(("expire", stream.expire.join(", ")));
+    }
+    lines.extend(stream.settings.iter().map(SettingReport::line));
+    if let Some(erasing) = &stream.erasing {
+        let mut progress = erasing.sentences();
+        if let Some(reason) = &erasing.failure {
+            progress.push(format!("it fails: {reason}"));
+        }
+        lines.extend(progress.into_iter().map(|line| ("erasing", line)));
+    }
+    // The sealer's consumer is omitted, because the `unsealed` and `lag` lines already show its progress.
+    for consumer in stream.consumers.iter().filter(|consumer| consumer.name != SEALER) {
+        lines.push(("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record"))));
+    }
+    lines
 }
 
 fn column_cells(column: &Column) -> Vec<String> {
@@ -98,13 +103,16 @@ fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
             lines.push("  a number counts as a time only within the years 2001 to 2099".to_owned());
         }
     }
-    if let Some(mend) = column.mend.as_ref().filter(|_| column.misfits > 0 || column.widened_at.is_some()) {
-        // A word that begins with a dash would be taken for an option.
-        let words = format!("{} {} {}", shell_word(stream), shell_word(path), shell_word(mend));
+    if let Some(pin_type) = &column.mend
+        && (column.misfits > 0 || column.widened_at.is_some())
+    {
+        // An argument that starts with a dash needs `--` before it, or it would be parsed as an option.
+        let arguments = format!("{} {} {}", shell_word(stream), shell_word(path), shell_word(pin_type));
         let has_dash = stream.starts_with('-') || path.starts_with('-');
-        let words = if has_dash { format!("{option} -- {words}") } else { format!(" {words}{option}") };
-        lines.push(format!("  to mend it: loghold stream pin{words}"));
-        if mend == "text" && kind != "bool" {
+        let arguments =
+            if has_dash { format!("{option} -- {arguments}") } else { format!(" {arguments}{option}") };
+        lines.push(format!("  to mend it: loghold stream pin{arguments}"));
+        if pin_type == "text" && kind != "bool" {
             lines.push(format!("  SQL then has to cast {name} to calculate with it"));
         }
     }

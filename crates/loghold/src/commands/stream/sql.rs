@@ -1,4 +1,4 @@
-//! `loghold sql`: becomes the `duckdb` on the PATH, attached to the daemon's catalog.
+//! `loghold sql`: replaces this process with the `duckdb` on the PATH, attached to the server's Iceberg catalog.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
@@ -17,10 +17,11 @@ use crate::reports::table::StreamsReport;
 
 const DUCKDB: &str = "duckdb";
 
-/// The extensions that read a catalog. `iceberg` needs the other two.
+/// The `duckdb` extensions for reading an Iceberg catalog. `iceberg` depends on the other two.
 const EXTENSIONS: [&str; 3] = ["httpfs", "avro", "iceberg"];
 
-/// Has `ACCESS_KEY:SECRET` for a daemon with `--keys`. The engine reads it itself, so that no command line shows it.
+/// The environment variable with `ACCESS_KEY:SECRET`, for a server that runs with `--keys`. `duckdb` reads the variable
+/// itself, so the secret never appears on a command line.
 const KEY_VARIABLE: &str = "LOGHOLD_CATALOG_KEY";
 
 pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit> {
@@ -36,11 +37,13 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit
         return Err(Failure::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint));
     }
     let access = if has_key { with_key(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
-    // The engine takes one file of authorities, in place of those of the system.
-    let trusted = settings.given.ca_file.last().filter(|_| catalog.starts_with("https:"));
-    let trust = trusted
-        .map(|file| format!("SET ca_cert_file = {}; ", sql_text(&file.to_string_lossy())))
-        .unwrap_or_default();
+    // DuckDB accepts only one CA file, which replaces the system's trust store.
+    let trust = match settings.given.ca_file.last() {
+        Some(file) if catalog.starts_with("https:") => {
+            format!("SET ca_cert_file = {}; ", sql_text(&file.to_string_lossy()))
+        }
+        _ => String::new(),
+    };
     let setup = format!(
         "LOAD httpfs; LOAD avro; LOAD iceberg; {trust}ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",
         sql_text(&catalog),
@@ -53,14 +56,16 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit
         OutputFormat::Raw => &["-list", "-noheader"],
         OutputFormat::Table => &[],
     });
-    duckdb.args(arguments.query.iter().flat_map(|query| ["-c", query]));
-    // The process is replaced, so the terminal, signals and the exit code are the engine's own.
+    if let Some(query) = &arguments.query {
+        duckdb.args(["-c", query]);
+    }
+    // `exec` replaces this process, so DuckDB owns the terminal, the signals and the exit code.
     Err(not_started(&duckdb.exec()))
 }
 
-/// Returns the catalog's address. One that stands for all addresses of its machine gets the host of the API.
-fn reachable(engines: &str, server: &Url) -> Option<String> {
-    let mut url = Url::parse(engines).ok()?;
+/// Returns the catalog's URL. A wildcard host (`0.0.0.0` or `[::]`) is replaced with the host of the HTTP API.
+fn reachable(s3_endpoint: &str, server: &Url) -> Option<String> {
+    let mut url = Url::parse(s3_endpoint).ok()?;
     if matches!(url.host_str(), Some("0.0.0.0" | "[::]")) {
         url.set_host(server.host_str()).ok()?;
     }
@@ -73,13 +78,14 @@ fn with_key(catalog: &str) -> String {
     format!("CLIENT_ID {}, CLIENT_SECRET {}, OAUTH2_SERVER_URI {tokens}", part(1), part(2))
 }
 
-/// Fails if an extension is missing. The engine would try to download it, and report a fault of the network.
+/// Fails if an extension is missing. `duckdb` would otherwise try to download it, and could report a confusing
+/// network error.
 fn expect_extensions() -> Outcome<()> {
     let query = "SELECT 'lacks ' || extension_name AS answer FROM duckdb_extensions() WHERE NOT installed AND NOT loaded";
-    let asked = Command::new(DUCKDB).args(["-list", "-c", query]).stdin(Stdio::null()).output();
-    let answer = asked.map_err(|error| not_started(&error))?.stdout;
-    let answer = String::from_utf8_lossy(&answer);
-    let is_missing = |name: &&str| answer.lines().any(|line| line.strip_prefix("lacks ") == Some(name));
+    let output = Command::new(DUCKDB).args(["-list", "-c", query]).stdin(Stdio::null()).output();
+    let stdout = output.map_err(|error| not_started(&error))?.stdout;
+    let stdout = String::from_utf8_lossy(&stdout);
+    let is_missing = |name: &&str| stdout.lines().any(|line| line.strip_prefix("lacks ") == Some(name));
     let missing: Vec<&str> = EXTENSIONS.into_iter().filter(is_missing).collect();
     if missing.is_empty() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `loghold tail`: prints the last records of a stream, and those that follow.
+//! `loghold tail`: prints the last records of a stream, and optionally follows new ones.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -24,13 +24,13 @@ struct Tail<'a> {
     arguments: &'a TailArguments,
     client: Client,
     out: Stream,
-    /// Whether a person reads the records, whose terminal they must not steer.
+    /// Whether records go to a terminal, in which case their control characters are escaped.
     is_for_terminal: bool,
-    /// The place of the last record that was printed.
+    /// The position of the last printed record. A reconnect resumes after it.
     at: Option<String>,
 }
 
-/// A line of the answer: a record, or a problem in the place of records.
+/// One line of the response: a record, or an error.
 #[derive(Deserialize)]
 struct Line {
     at: Option<String>,
@@ -44,7 +44,8 @@ pub(crate) fn run(arguments: &TailArguments, settings: &Settings) -> Outcome<Exi
     let is_for_terminal = settings.format == OutputFormat::Table && io::stdout().is_terminal();
     let mut tail = Tail { arguments, client, out: Stream::new(settings.format), is_for_terminal, at: None };
     let exit = run_until_stopped(runtime()?, Until::default(), tail.print_all())?;
-    tail.out.end().map(|()| exit)
+    tail.out.end()?;
+    Ok(exit)
 }
 
 impl Tail<'_> {
@@ -54,20 +55,28 @@ impl Tail<'_> {
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { LINES });
         let from = next.saturating_sub(lines).max(first);
-        // A consumer that exists begins at its own position, which `from` would override.
-        let is_known = consumers.iter().any(|known| Some(&known.name) == consumer.as_ref());
-        let (limit, from) = ((next - if is_known { first } else { from }).to_string(), from.to_string());
+        // An existing consumer resumes at its committed position, which sending `from` would override.
+        let consumer_exists = consumers.iter().any(|existing| Some(&existing.name) == consumer.as_ref());
+        let limit = (next - if consumer_exists { first } else { from }).to_string();
+        let from = from.to_string();
         let mut query = vec![if *follow { ("follow", "true") } else { ("limit", limit.as_str()) }];
-        query.extend((!is_known).then_some(("from", from.as_str())));
-        query.extend(consumer.as_deref().map(|name| ("consumer", name)));
+        if !consumer_exists {
+            query.push(("from", from.as_str()));
+        }
+        if let Some(name) = consumer {
+            query.push(("consumer", name.as_str()));
+        }
         loop {
             let request = || {
                 let request = self.client.request(Method::GET, &[&stream.name, "records"], &query);
-                self.at.iter().fold(request, |request, at| request.header("last-event-id", at))
+                match &self.at {
+                    Some(position) => request.header("last-event-id", position),
+                    None => request,
+                }
             };
-            let answer = self.client.open(request).await?;
-            let is_whole = self.print_answer(answer).await?;
-            match (follow, is_whole) {
+            let response = self.client.open(request).await?;
+            let is_complete = self.print_answer(response).await?;
+            match (follow, is_complete) {
                 (true, _) => tokio::time::sleep(PAUSE).await,
                 (false, true) => return Ok(Exit::Done),
                 (false, false) => {
@@ -80,18 +89,20 @@ impl Tail<'_> {
         }
     }
 
-    /// Returns whether the answer came to its end. The daemon sends a blank line while there are no records, so
-    /// a long silence means that the connection is lost.
-    async fn print_answer(&mut self, mut answer: Response) -> Outcome<bool> {
+    /// Prints a streaming response, and returns whether it was complete. The server sends blank lines as keepalives, so
+    /// a read timeout means that the connection is lost.
+    async fn print_answer(&mut self, mut response: Response) -> Outcome<bool> {
         let mut pending = Vec::new();
-        while let Ok(Ok(chunk)) = tokio::time::timeout(ANSWER_MAX, answer.chunk()).await {
+        while let Ok(Ok(chunk)) = tokio::time::timeout(ANSWER_MAX, response.chunk()).await {
             let Some(chunk) = chunk else { return Ok(pending.is_empty()) };
             let end = chunk.iter().rposition(|byte| *byte == b'\n').map(|end| pending.len() + end + 1);
             pending.extend_from_slice(&chunk);
             let Some(end) = end else { continue };
-            let (rest, before) = (pending.split_off(end), self.at.clone());
-            let lines = pending.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-            lines.into_iter().try_for_each(|line| self.print_line(line))?;
+            let rest = pending.split_off(end);
+            let before = self.at.clone();
+            for line in pending.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+                self.print_line(line)?;
+            }
             pending = rest;
             self.out.flush()?;
             if self.at != before {
@@ -102,17 +113,25 @@ impl Tail<'_> {
     }
 
     fn print_line(&mut self, line: &[u8]) -> Outcome<()> {
-        let foreign = |error: serde_json::Error| self.client.foreign(&error.to_string());
-        let whole: &RawValue = serde_json::from_slice(line).map_err(foreign)?;
-        let Line { at, text, hex, problem } = serde_json::from_slice(line).map_err(foreign)?;
+        let parse_error = |error: serde_json::Error| self.client.foreign(&error.to_string());
+        let json: &RawValue = serde_json::from_slice(line).map_err(parse_error)?;
+        let Line { at, text, hex, problem } = serde_json::from_slice(line).map_err(parse_error)?;
         if let Some(problem) = problem {
-            // The daemon goes on after records that were trimmed or rolled back, as `tail` does with a file.
+            // Trimmed or rolled-back records are not fatal: the server continues after them, as `tail` does when a file
+            // is truncated.
             let is_gap = ["trimmed", "rolled_back"].contains(&problem.code.as_str());
             let failure = Failure::from(problem);
-            return is_gap.then(|| self.client.notes.say(&failure.message)).ok_or(failure);
+            if !is_gap {
+                return Err(failure);
+            }
+            self.client.notes.say(&failure.message);
+            return Ok(());
         }
-        let bytes = text.map_or_else(|| hex::decode(hex.unwrap_or_default()), |text| Ok(text.into_bytes()));
-        let bytes = bytes.map_err(|error| self.client.foreign(&error.to_string()))?;
+        let bytes = match text {
+            Some(text) => text.into_bytes(),
+            None => hex::decode(hex.unwrap_or_default())
+                .map_err(|error| self.client.foreign(&error.to_string()))?,
+        };
         let text = |out: &mut dyn Write, _| {
             if self.is_for_terminal {
                 return writeln!(out, "{}", plain(&String::from_utf8_lossy(&bytes)));
@@ -120,16 +139,19 @@ impl Tail<'_> {
             out.write_all(&bytes)?;
             out.write_all(b"\n")
         };
-        self.out.write(|| whole, text)?;
+        self.out.write(|| json, text)?;
         self.at = at;
         Ok(())
     }
 
-    /// Moves the consumer behind what was flushed. After a crash before this, those records are printed again.
+    /// Commits the consumer's position after the flushed records. Delivery is at least once: after a crash before the
+    /// commit, those records are printed again.
     async fn commit(&self) -> Outcome<()> {
-        let (Some(consumer), Some(at)) = (&self.arguments.consumer, &self.at) else { return Ok(()) };
+        let Some(consumer) = &self.arguments.consumer else { return Ok(()) };
+        let Some(at) = &self.at else { return Ok(()) };
         let path = [self.arguments.stream.name.as_str(), "consumers", consumer];
         let request = || self.client.request(Method::PUT, &path, &[("position", at)]).timeout(ANSWER_MAX);
-        self.client.ask(request).await.map(|IgnoredAny| ())
+        self.client.ask::<IgnoredAny>(request).await?;
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
-//! The command that `loghold with` runs, and the signals that are passed on to it.
+//! The child process of `loghold with`, and signal forwarding to it.
 //!
-//! The command itself decides when to end, and its exit code becomes ours.
+//! The child decides how to react to a signal, and its exit code becomes that of `loghold with`.
 
 use std::io::{self, IsTerminal};
 use std::os::unix::process::ExitStatusExt;
@@ -11,7 +11,7 @@ use tokio::process::Command;
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::is_of_terminals;
 
-/// The signals with which a user or a service manager ends a run.
+/// The signals with which a user or a service manager terminates a process.
 pub(crate) const ENDING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
 
 /// The running command.
@@ -33,8 +33,8 @@ impl Child {
         Ok(Child { child, name })
     }
 
-    /// Waits for the end. Returns the exit code, or 128 plus the number of the signal that ended the command,
-    /// as shells do.
+    /// Waits for the child to exit. Returns its exit code, or 128 plus the number of the signal that killed it, as
+    /// shells do.
     pub(crate) async fn ended(&mut self) -> Outcome<u8> {
         let waited = self.child.wait().await;
         let status = waited.map_err(|error| Failure::io(format!("waiting for {}", self.name), &error))?;
@@ -42,13 +42,15 @@ impl Child {
         Ok(u8::try_from(code).unwrap_or(u8::MAX))
     }
 
-    pub(crate) fn pass_on(&self, kind: Signal) {
-        // A terminal sends the signal to all processes in the foreground, so the command has it already.
-        let has_it = is_of_terminals(kind) && io::stdin().is_terminal();
-        let id = self.child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        if let Some(id) = id.filter(|_| !has_it) {
-            // A command that has just ended needs no signal.
-            kill_process(id, kind).unwrap_or_default();
+    pub(crate) fn pass_on(&self, signal: Signal) {
+        // A terminal sends its signals to the whole foreground process group, so the child has already received them.
+        let already_delivered = is_of_terminals(signal) && io::stdin().is_terminal();
+        let pid = self.child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
+        if let Some(pid) = pid
+            && !already_delivered
+        {
+            // Ignore the error: the child may have just exited.
+            kill_process(pid, signal).unwrap_or_default();
         }
     }
 }
