@@ -1,5 +1,7 @@
-//! One budget for the memory of a process. Each use has a [`Room`] of its own, so that none starves another. Work takes a
-//! [`Share`] of its room before it allocates, and waits if there is none.
+//! The memory budget of a process, and the source of its backpressure.
+//!
+//! Each kind of work has its own memory pool ([`Room`]), so that none can starve another. Work takes a reservation
+//! ([`Share`]) from its pool before it allocates, and waits while the pool is exhausted.
 
 mod part;
 mod room;
@@ -8,51 +10,55 @@ pub use room::{Busy, Room, Share};
 
 const MIB: u64 = 1 << 20;
 
-/// What a connection may take besides its shares: its buffers, those of TLS, and the first bytes of a body.
+/// Estimated memory of a connection outside any reservation: its HTTP and TLS buffers, and the first bytes of a body.
 const CONNECTION_BYTES: u64 = 64 << 10;
 
-/// The rooms of a process. Together they have two thirds of its memory. The rest is for connections, the state of
-/// streams, and what the allocator has not given back yet. Cloning is cheap.
+/// The memory pools of a process. Cloning is cheap.
+///
+/// The pools add up to two thirds of the budget. The rest is left for connections, stream state, and freed memory that
+/// the allocator has not yet returned to the OS.
 #[derive(Clone, Debug)]
 pub struct Budget {
-    /// The memory of the process.
+    /// The total memory budget of the process.
     pub bytes: u64,
-    /// For the bodies of requests, until their records are written.
+    /// Pool for request bodies, held until their records are written.
     pub bodies: Room,
-    /// For answers, until their clients have taken them.
+    /// Pool for responses, held until the client has read them.
     pub answers: Room,
-    /// For making the files of tables: unsealed parts, chunks and merges.
+    /// Pool for writing Parquet files: parts with unsealed records, chunks, and compaction output.
     pub tables: Room,
-    /// For idempotency keys.
+    /// Pool for idempotency keys.
     pub keys: Room,
-    /// For the producers and the members of groups that are remembered.
+    /// Pool for the state of Kafka producers and consumer group members.
     pub clients: Room,
-    /// How many bytes the finished files of unsealed records may have in memory. The others are on a disk.
+    /// Memory limit for the finished Parquet parts of unsealed records. Parts beyond the limit spill to disk.
     pub unsealed_bytes: u64,
-    /// How many connections each port may have.
+    /// Connection limit of each port.
     pub connections: usize,
 }
 
 impl Budget {
-    /// With less memory, one record of the largest size could not be sealed within it.
+    /// The smallest budget that can still seal a record of the maximum size.
     pub const BYTES_MIN: u64 = 256 * MIB;
 
-    /// Divides so many bytes. Only tables gain from very much memory, so the other rooms stop growing.
+    /// Divides `bytes` among the pools. All pools but `tables` are capped, because only Parquet writing benefits from a
+    /// very large budget.
     pub fn new(bytes: u64) -> Budget {
-        let part = |of_64: u64, most: u64| (bytes / 64 * of_64).min(most);
+        let fraction = |sixty_fourths: u64, cap: u64| (bytes / 64 * sixty_fourths).min(cap);
         Budget {
             bytes,
-            bodies: Room::new(part(10, 160 * MIB), 128 << 10),
-            answers: Room::new(part(6, 320 * MIB), 128 << 10),
-            tables: Room::new(part(22, u64::MAX), 4 << 20),
-            keys: Room::undivided(part(2, 70_000_000)),
-            clients: Room::undivided(part(1, 256 * MIB)),
-            unsealed_bytes: part(1, 64 * MIB),
-            connections: usize::try_from(part(4, 4096 * CONNECTION_BYTES) / CONNECTION_BYTES).unwrap_or(1),
+            bodies: Room::new(fraction(10, 160 * MIB), 128 << 10),
+            answers: Room::new(fraction(6, 320 * MIB), 128 << 10),
+            tables: Room::new(fraction(22, u64::MAX), 4 << 20),
+            keys: Room::undivided(fraction(2, 70_000_000)),
+            clients: Room::undivided(fraction(1, 256 * MIB)),
+            unsealed_bytes: fraction(1, 64 * MIB),
+            connections: usize::try_from(fraction(4, 4096 * CONNECTION_BYTES) / CONNECTION_BYTES)
+                .unwrap_or(1),
         }
     }
 
-    /// Returns the rooms with their names.
+    /// Returns the pools with their metric labels.
     pub fn rooms(&self) -> [(&'static str, &Room); 5] {
         [
             ("bodies", &self.bodies),
@@ -64,7 +70,7 @@ impl Budget {
     }
 }
 
-/// The budget of a program that names none. Its rooms have their largest sizes.
+/// The default budget is effectively unlimited (1 TiB), so every capped pool has its maximum size.
 impl Default for Budget {
     fn default() -> Budget {
         Budget::new(1 << 40)

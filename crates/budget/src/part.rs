@@ -1,8 +1,8 @@
-//! `Part`: some memory of a room, and the order in which those that wait get it.
+//! `SubPool`: one section of a memory pool, with a priority queue of the tasks that wait for its memory.
 //!
-//! Work whose size shows step by step holds memory while it waits for more. If it had to queue behind new work, a flood
-//! of such requests would push each other out for ever. So the one that holds most comes first, the others that hold
-//! something soon give up, and new work comes last, in the order of its arrival.
+//! A task that discovers its size incrementally (decompression, for example) holds memory while it waits for more. With
+//! a FIFO queue, a flood of such tasks would livelock. So the waiter that holds the most memory has priority, other
+//! waiters that hold memory time out quickly and release it, and waiters that hold nothing come last, in FIFO order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,24 +15,32 @@ use futures_util::future::{Either, select};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
-/// How long work keeps its memory while another one is served first.
+/// How long a waiter that already holds memory may queue behind a higher-priority waiter before it fails.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
-/// What one holds, and the number of its arrival. The least is served.
-type Rank = (Reverse<u32>, u64);
+/// A waiter's position in the queue. The smallest value is served first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    held_units: Reverse<u32>,
+    arrival: u64,
+}
 
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) free: Arc<Semaphore>,
     pub(crate) units: u32,
-    /// Of those that hold nothing, only the first has a rank. A long queue therefore wakes nobody in vain.
+    /// Waiters that hold no memory queue on this FIFO lock, and only its holder enters the priority queue. That avoids
+    /// a thundering herd when the priority queue changes.
     first_of_the_new: Mutex<()>,
-    ranks: watch::Sender<BTreeSet<Rank>>,
+    ranks: watch::Sender<BTreeSet<Priority>>,
     arrivals: AtomicU64,
 }
 
-/// Has a rank until it is dropped.
-struct Ranked<'p>(&'p Part, Rank);
+/// Guard that removes a waiter from the priority queue when dropped.
+struct Ranked<'p> {
+    sub_pool: &'p Part,
+    priority: Priority,
+}
 
 impl Part {
     pub(crate) fn new(units: u32) -> Part {
@@ -45,23 +53,28 @@ impl Part {
         }
     }
 
-    /// Waits for the units that one lacks. Returns nothing if it has to give back what it holds.
-    pub(crate) async fn take(&self, holds: u32, lacks: u32) -> Option<OwnedSemaphorePermit> {
-        let _first = if holds == 0 { Some(self.first_of_the_new.lock().await) } else { None };
-        let own = Ranked(self, (Reverse(holds), self.arrivals.fetch_add(1, Ordering::Relaxed)));
-        self.ranks.send_if_modified(|ranks| ranks.insert(own.1));
-        let mut ranks = self.ranks.subscribe();
+    /// Waits for `missing_units`, for a caller that already holds `held_units`. Returns `None` if the caller timed out
+    /// behind a higher-priority waiter, and must release what it holds.
+    pub(crate) async fn take(&self, held_units: u32, missing_units: u32) -> Option<OwnedSemaphorePermit> {
+        let _fifo_guard = if held_units == 0 { Some(self.first_of_the_new.lock().await) } else { None };
+        let arrival = self.arrivals.fetch_add(1, Ordering::Relaxed);
+        let entry =
+            Ranked { sub_pool: self, priority: Priority { held_units: Reverse(held_units), arrival } };
+        self.ranks.send_if_modified(|queue| queue.insert(entry.priority));
+        let mut queue = self.ranks.subscribe();
         loop {
-            let turn = async { ranks.wait_for(|ranks| ranks.first() == Some(&own.1)).await.is_ok() };
-            if holds == 0 {
-                turn.await;
+            let at_front =
+                async { queue.wait_for(|queue| queue.first() == Some(&entry.priority)).await.is_ok() };
+            if held_units == 0 {
+                at_front.await;
             } else {
-                timeout(BEHIND_MAX, turn).await.ok()?;
+                timeout(BEHIND_MAX, at_front).await.ok()?;
             }
-            let passed = async { ranks.wait_for(|ranks| ranks.first() != Some(&own.1)).await.is_ok() };
-            // One that is passed drops its claim, and the semaphore hands on what it had set aside.
-            let claim = Arc::clone(&self.free).acquire_many_owned(lacks);
-            if let Either::Left((granted, _)) = select(pin!(claim), pin!(passed)).await {
+            let preempted =
+                async { queue.wait_for(|queue| queue.first() != Some(&entry.priority)).await.is_ok() };
+            // A preempted waiter drops its acquire future, which passes the permits collected so far to the next waiter.
+            let acquire = Arc::clone(&self.free).acquire_many_owned(missing_units);
+            if let Either::Left((granted, _)) = select(pin!(acquire), pin!(preempted)).await {
                 return granted.ok();
             }
         }
@@ -70,6 +83,6 @@ impl Part {
 
 impl Drop for Ranked<'_> {
     fn drop(&mut self) {
-        self.0.ranks.send_if_modified(|ranks| ranks.remove(&self.1));
+        self.sub_pool.ranks.send_if_modified(|queue| queue.remove(&self.priority));
     }
 }

@@ -1,8 +1,8 @@
-//! TLS and proxies for clients and servers: which certificate authorities clients trust, which proxies they
-//! use, and which certificates servers have.
+//! TLS and proxy configuration: the certificate authorities that clients trust, the proxies that they use, and server
+//! certificates.
 //!
-//! The program chooses the cryptography for the whole process. This crate uses that choice, and never makes
-//! it.
+//! This crate uses the process-wide rustls `CryptoProvider` if the program has installed one, and never installs one
+//! itself.
 //!
 //! ```
 //! let authorities = connections::Authorities::read::<&str>(&[])?;
@@ -28,20 +28,20 @@ use rustls::{
 use rustls_platform_verifier::Verifier;
 use url::Url;
 
-/// No certificate file is longer, so no more is read.
+/// Read limit for a PEM file, far above the size of any real certificate bundle.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The certificate authorities in an operator's files. They are trusted in addition to those of the system.
+/// CA certificates from operator-supplied files, trusted in addition to the system roots.
 #[derive(Clone, Debug, Default)]
 pub struct Authorities {
     certificates: Vec<CertificateDer<'static>>,
 }
 
 impl Authorities {
-    /// Reads PEM files.
+    /// Reads CA certificates from PEM files.
     ///
     /// # Errors
-    /// Names the file that cannot be read. `InvalidData` if a file has no certificate.
+    /// The error names the file that cannot be read. `InvalidData` if a file has no certificate.
     pub fn read<P: AsRef<Path>>(files: &[P]) -> Result<Authorities> {
         let mut certificates = Vec::new();
         for path in files {
@@ -50,19 +50,18 @@ impl Authorities {
         Ok(Authorities { certificates })
     }
 
-    /// Returns the certificates of the files.
+    /// Returns the CA certificates read from the files.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
 
-    /// Returns the TLS configuration of a client that trusts these authorities and those of the system. It
-    /// offers `protocols`, the best one first.
+    /// Returns a TLS client configuration that trusts these CAs and the system roots. `protocols` is the ALPN list, in
+    /// order of preference.
     ///
-    /// If there are no files, and the machine has no certificates either, the client trusts no server. Plain
-    /// HTTP still works.
+    /// Without files and without system roots, the client trusts no server. Plain HTTP still works.
     ///
     /// # Errors
-    /// Fails if the system's verifier does not accept the files.
+    /// Fails if the platform verifier rejects the certificates.
     pub fn client_config(&self, protocols: &[&str]) -> std::result::Result<ClientConfig, rustls::Error> {
         let provider = provider();
         let verifier =
@@ -77,29 +76,30 @@ impl Authorities {
     }
 }
 
-/// Returns the configuration of a client that never uses TLS. It does not read the system's certificates,
-/// which takes longer than a small download.
+/// Returns a client configuration with an empty trust store, for a client that only uses plain HTTP. Skips loading the
+/// system roots, which takes longer than a small download.
 ///
 /// # Errors
-/// Fails if the cryptography that the process has chosen supports no version of TLS.
+/// Fails if the process's crypto provider supports no TLS version.
 pub fn client_config_without_trust(protocols: &[&str]) -> std::result::Result<ClientConfig, rustls::Error> {
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     Ok(offering(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), protocols))
 }
 
-/// Returns the configuration of a client that knows the certificate of its server beforehand, and takes no other one.
+/// Returns a client configuration with certificate pinning: the server must present one of the `pinned` certificates.
 ///
 /// # Errors
-/// Those of [`client_config_without_trust`].
+/// Same as [`client_config_without_trust`].
 pub fn client_config_for(
-    known: Vec<CertificateDer<'static>>,
+    pinned: Vec<CertificateDer<'static>>,
 ) -> std::result::Result<ClientConfig, rustls::Error> {
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let verifier = Arc::new(Known { certificates: known, provider: provider() });
+    let verifier = Arc::new(Known { certificates: pinned, provider: provider() });
     Ok(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
-/// Accepts a server that proves to have the key of one of these certificates, whatever name it is asked by.
+/// Certificate pinning: accepts a server that proves possession of the key of one of these certificates. The host name
+/// is not checked.
 #[derive(Debug)]
 struct Known {
     certificates: Vec<CertificateDer<'static>>,
@@ -109,32 +109,45 @@ struct Known {
 impl ServerCertVerifier for Known {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> std::result::Result<ServerCertVerified, rustls::Error> {
-        let is_known = self.certificates.iter().any(|known| known[..] == shown[..]);
-        is_known.then(ServerCertVerified::assertion).ok_or_else(|| CertificateError::UnknownIssuer.into())
+        if self.certificates.iter().any(|pinned| pinned[..] == certificate[..]) {
+            Ok(ServerCertVerified::assertion())
+        } else {
+            Err(CertificateError::UnknownIssuer.into())
+        }
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, shown, signed, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, shown, signed, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -142,40 +155,44 @@ impl ServerCertVerifier for Known {
     }
 }
 
-/// Returns the TLS configuration of a server. `certificates` is a PEM file in which the server's own
-/// certificate comes first. `key` is a PEM file with its key. Both may be the same file.
+/// Returns a TLS server configuration. `certificates` is a PEM chain with the leaf certificate first, and `key` is a
+/// PEM file with its private key. Both may be the same file.
 ///
 /// # Errors
-/// Names the file that cannot be read. `InvalidData` if a file lacks the certificate or the key, or if these
-/// do not belong together.
+/// The error names the file that cannot be read. `InvalidData` if the certificate or the key is missing, or if they do
+/// not match.
 pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
     let chain = read_certificates(certificates)?;
-    let key_of = PrivateKeyDer::from_pem_slice(&read_named(key)?);
-    let key_of = key_of.map_err(|_| invalid(key, "holds no PEM key without a password"))?;
-    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key_of));
-    let mut config =
-        config.map_err(|error| invalid(key, &format!("does not fit the certificate: {error}")))?;
-    // The first that a client offers is chosen, so only those get HTTP/2 that know nothing else, such as gRPC's.
+    let private_key = PrivateKeyDer::from_pem_slice(&read_named(key)?)
+        .map_err(|_| invalid(key, "holds no PEM key without a password"))?;
+    let mismatch = |error: rustls::Error| invalid(key, &format!("does not fit the certificate: {error}"));
+    let builder = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(mismatch)?;
+    let mut config = builder.with_no_client_auth().with_single_cert(chain, private_key).map_err(mismatch)?;
+    // ALPN selects the first entry that the client offers, so only clients without HTTP/1 (such as gRPC clients) get
+    // HTTP/2.
     config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
     Ok(config)
 }
 
-/// Reads the certificates in a PEM file. There is at least one.
+/// Reads the certificates of a PEM file. The result is never empty.
 ///
 /// # Errors
-/// Names the file if it cannot be read. `InvalidData` if it has no certificate, or a damaged one.
+/// The error names the file if it cannot be read. `InvalidData` if it has no certificate, or a malformed one.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read_named(path)?).collect();
-    let found = found.ok().filter(|found| !found.is_empty());
-    found.ok_or_else(|| invalid(path, "holds no PEM certificate (or a damaged one)"))
+    let parsed: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read_named(path)?).collect();
+    match parsed {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err(invalid(path, "holds no PEM certificate (or a damaged one)")),
+    }
 }
 
-fn invalid(path: &Path, what: &str) -> Error {
-    Error::new(ErrorKind::InvalidData, format!("{} {what}", path.display()))
+fn invalid(path: &Path, reason: &str) -> Error {
+    Error::new(ErrorKind::InvalidData, format!("{} {reason}", path.display()))
 }
 
-/// Returns the cryptography that the process has chosen, or else that of `ring`.
+/// Returns the process-wide crypto provider, or `ring` if none is installed.
 fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
@@ -195,24 +212,24 @@ fn read_named(path: &Path) -> Result<Vec<u8>> {
     match file.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut pem)) {
         Ok(_) => Ok(pem),
         Err(error) => {
-            let what = format!("reading the certificate file {}: {error}", path.display());
-            Err(Error::new(error.kind(), what))
+            let message = format!("reading the certificate file {}: {error}", path.display());
+            Err(Error::new(error.kind(), message))
         }
     }
 }
 
 type MakeProxy = fn(Url) -> reqwest::Result<Proxy>;
 
-/// The proxies that the environment names, in the variables that curl and others read. Connections to this
-/// machine never use a proxy.
+/// Proxies from the environment variables that curl reads (`HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY`, `NO_PROXY`).
+/// Loopback connections never use a proxy.
 #[derive(Clone, Default)]
 pub struct Proxies {
     proxies: Vec<Proxy>,
-    /// Their host names. The operator has chosen them, so they may be in a private network.
+    /// Host names of the proxies. The operator configured them, so private addresses are allowed.
     hosts: Arc<[String]>,
 }
 
-/// Leaves out the proxies, because their URLs may contain passwords.
+/// Omits the proxies, because their URLs may contain passwords.
 impl fmt::Debug for Proxies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proxies").finish_non_exhaustive()
@@ -220,18 +237,18 @@ impl fmt::Debug for Proxies {
 }
 
 impl Proxies {
-    /// Reads the current environment.
+    /// Reads the proxy variables of the current environment.
     ///
     /// # Errors
-    /// `InvalidData` names the variable that is not a proxy's URL.
+    /// `InvalidData`, naming the variable that is not a valid proxy URL.
     pub fn from_environment() -> Result<Proxies> {
         Proxies::read(|name| std::env::var(name).ok())
     }
 
-    /// Reads the variables through a function, instead of from the environment.
+    /// Reads the proxy variables through a lookup function, instead of from the environment.
     ///
     /// # Errors
-    /// Those of [`Proxies::from_environment`].
+    /// Same as [`Proxies::from_environment`].
     pub fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Proxies> {
         let variable = |name: &str| {
             let value = variable(name).or_else(|| variable(&name.to_ascii_lowercase()));
@@ -240,19 +257,23 @@ impl Proxies {
         let mut hosts = Vec::new();
         let mut proxies = Vec::new();
         let excluded = variable("NO_PROXY").unwrap_or_default() + ",localhost,127.0.0.0/8,::1";
-        // When a web server runs this program as a CGI program, `HTTP_PROXY` comes from the header `Proxy` of
-        // the request. So the client chooses its value, and it is ignored.
+        // Under CGI, `HTTP_PROXY` is set from the request's `Proxy` header, so a remote client controls it (httpoxy).
+        // The variable is ignored in that case.
         let is_cgi = variable("REQUEST_METHOD").is_some();
-        let makes: [(&str, MakeProxy); 3] =
+        let constructors: [(&str, MakeProxy); 3] =
             [("HTTP_PROXY", Proxy::http), ("HTTPS_PROXY", Proxy::https), ("ALL_PROXY", Proxy::all)];
-        for (name, make) in makes {
-            let Some(text) = variable(name).filter(|_| !(is_cgi && name == "HTTP_PROXY")) else { continue };
-            // The value may contain a password, so the message does not repeat it.
-            let wrong =
+        for (name, new_proxy) in constructors {
+            let Some(text) = variable(name) else { continue };
+            if is_cgi && name == "HTTP_PROXY" {
+                continue;
+            }
+            // The value may contain a password, so the error message omits it.
+            let invalid_url =
                 || Error::new(ErrorKind::InvalidData, format!("the variable {name} is not a proxy's URL"));
-            let url = parse_proxy(&text).ok_or_else(wrong)?;
+            let url = parse_proxy(&text).ok_or_else(invalid_url)?;
             hosts.extend(url.host_str().map(str::to_ascii_lowercase));
-            proxies.push(make(url).map_err(|_| wrong())?.no_proxy(NoProxy::from_string(&excluded)));
+            proxies
+                .push(new_proxy(url).map_err(|_| invalid_url())?.no_proxy(NoProxy::from_string(&excluded)));
         }
         Ok(Proxies { proxies, hosts: hosts.into() })
     }
@@ -267,13 +288,13 @@ impl Proxies {
         Arc::clone(&self.hosts)
     }
 
-    /// Makes a client use these proxies, and no others.
+    /// Configures a client to use these proxies and no others.
     pub fn apply(&self, builder: ClientBuilder) -> ClientBuilder {
         self.proxies.iter().cloned().fold(builder.no_proxy(), ClientBuilder::proxy)
     }
 }
 
-/// Parses the URL of a proxy. It may lack the scheme.
+/// Parses a proxy URL. The scheme defaults to `http`.
 fn parse_proxy(text: &str) -> Option<Url> {
     let text = text.trim();
     let url = if text.contains("://") { Url::parse(text) } else { Url::parse(&format!("http://{text}")) };
@@ -286,9 +307,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_without_a_certificate_and_one_that_is_away_are_named() {
-        let home = tempfile::tempdir().unwrap();
-        let path = home.path().join("ca.pem");
+    fn errors_name_a_missing_file_and_a_file_without_a_certificate() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.pem");
         let error = Authorities::read(&[&path]).unwrap_err();
         assert!(error.kind() == ErrorKind::NotFound && error.to_string().contains("ca.pem"), "{error}");
         std::fs::write(&path, "-----BEGIN NOTHING-----").unwrap();
@@ -297,7 +318,7 @@ mod tests {
     }
 
     fn proxies(variables: &[(&str, &str)]) -> Result<Proxies> {
-        let find = |name: &str| variables.iter().find(|(known, _)| *known == name);
+        let find = |name: &str| variables.iter().find(|(key, _)| *key == name);
         Proxies::read(|name| find(name).map(|(_, value)| (*value).to_owned()))
     }
 

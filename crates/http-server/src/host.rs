@@ -1,11 +1,11 @@
-//! Reads headers, and checks `Host`. A web page can have its own host name point to this machine, and would
-//! then read with the rights of the user who runs the server.
+//! Header access, and the `Host` check against DNS rebinding. A web page can point its own host name at this machine,
+//! and would then read data with the permissions of the local user.
 
 use std::net::Ipv4Addr;
 
 use hyper::header::{AsHeaderName, HeaderMap};
 
-/// Returns the value of a header, if it is text.
+/// Returns the value of a header, or `None` if it is missing or not visible ASCII.
 pub fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }
@@ -18,7 +18,7 @@ pub fn without_port(host: &str) -> &str {
     }
 }
 
-/// Returns whether a host, with or without a port, stands for this machine and nothing else.
+/// Returns whether a host, with or without a port, is `localhost` or a loopback address.
 pub fn is_this_machine(host: &str) -> bool {
     let name = without_port(host);
     let is_loopback = name.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback());

@@ -1,4 +1,4 @@
-//! Serves a connection whose client has begun with HTTP/2, as those of gRPC do.
+//! Serves a connection whose client opened with the HTTP/2 preface, as gRPC clients do.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -22,43 +22,50 @@ use crate::idle::IDLE_MAX;
 use crate::places::Seat;
 use crate::times::Times;
 
-/// The most requests of one connection at a time, and how many bytes each may send before they are read. The window of the
-/// connection has room for all of them, so that a request which waits for memory does not hold up the one that has it.
+/// Concurrent streams per connection. The connection's flow-control window is the sum of all stream windows, so a
+/// request under memory backpressure cannot block a request that already has its memory.
 const REQUESTS_MAX: u32 = 16;
+/// Flow-control window of each stream.
 const WINDOW_BYTES: u32 = 64 << 10;
 const HEAD_BYTES_MAX: u32 = 32 << 10;
 
-/// How long requests may take after the client was told that the connection ends.
+/// How long in-flight requests may run after the server has sent GOAWAY.
 const FAREWELL_MAX: Duration = Duration::from_mins(2);
 
-/// Serves a connection to its end. `begun` are the bytes that were read from it already. Each request takes one of `places`.
+/// Serves a connection until it closes. `prefix` holds the bytes already read from the socket. Each request takes a permit
+/// from `request_limit`, or is rejected with 503.
 pub(crate) async fn talk<A, F, B>(
-    (socket, begun): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, Bytes),
-    (answer, places): (A, Arc<Semaphore>),
-    (times, seat): (Times, Seat),
-    mut ending: watch::Receiver<bool>,
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    prefix: Bytes,
+    handler: A,
+    request_limit: Arc<Semaphore>,
+    latencies: Times,
+    slot: Seat,
+    mut shutdown: watch::Receiver<bool>,
 ) where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    // Frames also come between requests, and these must not count as a head that has begun.
-    seat.note_idle(false);
-    let (asked, (reading, writing)) = (Notify::new(), split(socket));
+    // HTTP/2 also sends frames between requests. Marking the slot busy keeps them from starting the header timeout.
+    slot.note_idle(false);
+    let request_arrived = Notify::new();
+    let (reader, writer) = split(socket);
     let service = service_fn(|request| {
-        asked.notify_one();
-        let (since, times) = (Instant::now(), times.clone());
+        request_arrived.notify_one();
+        let started = Instant::now();
+        let latencies = latencies.clone();
         let admitted =
-            Arc::clone(&places).try_acquire_owned().map(|place| (place, answer(as_http1(request))));
+            Arc::clone(&request_limit).try_acquire_owned().map(|permit| (permit, handler(as_http1(request))));
         async move {
-            let Ok((_place, answer)) = admitted else {
+            let Ok((_permit, response)) = admitted else {
                 let mut busy = Response::new(Either::Right(Empty::new()));
                 *busy.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
                 return Ok::<_, Infallible>(busy);
             };
-            let answer = answer.await;
-            times.note(since.elapsed());
-            Ok(answer.map(Either::Left))
+            let response = response.await;
+            latencies.note(started.elapsed());
+            Ok(response.map(Either::Left))
         }
     });
     let connection = http2::Builder::new(TokioExecutor::new())
@@ -66,19 +73,20 @@ pub(crate) async fn talk<A, F, B>(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(REQUESTS_MAX * WINDOW_BYTES)
         .max_header_list_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(join(Cursor::new(begun).chain(reading), writing)), service);
+        .serve_connection(TokioIo::new(join(Cursor::new(prefix).chain(reader), writer)), service);
     let mut connection = pin!(connection);
-    let is_idle = async { while timeout(IDLE_MAX, asked.notified()).await.is_ok() {} };
+    let idle_timeout = async { while timeout(IDLE_MAX, request_arrived.notified()).await.is_ok() {} };
     tokio::select! {
         _ended = connection.as_mut() => return,
-        () = async { drop(ending.wait_for(|is_ending| *is_ending).await) } => {}
-        () = is_idle => {}
+        () = async { drop(shutdown.wait_for(|is_shutting_down| *is_shutting_down).await) } => {}
+        () = idle_timeout => {}
     }
     connection.as_mut().graceful_shutdown();
-    let _cut_off = timeout(FAREWELL_MAX, connection).await;
+    let _timed_out = timeout(FAREWELL_MAX, connection).await;
 }
 
-/// Moves the host from the address into its header, where the caller and a daemon behind it look for it.
+/// Moves `:authority` from the URI into the `Host` header, where the handler, and any server that it proxies to, expect
+/// it.
 fn as_http1(mut request: Request<Incoming>) -> Request<Incoming> {
     if let Some(Ok(host)) = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str())) {
         request.headers_mut().insert(HOST, host);

@@ -1,7 +1,8 @@
-//! `Idle`: the timer with which hyper ends a connection that has no request.
+//! `IdleTimer`: the timer with which hyper closes idle keep-alive connections.
 //!
-//! Hyper sets a deadline for each request, and hardly any is reached. So a deadline is only noted, and is no timer of
-//! the runtime. [`Idle::keep_waking`] has the one timer of the connection, and moves it when it has run out.
+//! Hyper sets a deadline for every request, and almost none expires. To avoid registering a runtime timer each time, a
+//! deadline is only stored. [`Idle::keep_waking`] owns the connection's single runtime timer, and re-arms it when it
+//! fires.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -15,40 +16,41 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::places::Seat;
 
-/// A connection without a request for this long is closed.
+/// Idle timeout: a connection without a request for this long is closed.
 pub(crate) const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// It is only for deadlines that are [`IDLE_MAX`] away. Cloning is cheap.
+/// A hyper timer that only supports deadlines [`IDLE_MAX`] in the future. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Idle {
     began: Instant,
-    /// The last deadline, in nanoseconds after `began`.
+    /// The latest deadline, in nanoseconds after the timer was created.
     deadline: Arc<AtomicU64>,
     seat: Seat,
 }
 
-/// Does not wake its task: [`Idle::keep_waking`] does that.
+/// A sleep that registers no waker. [`Idle::keep_waking`] wakes the task instead.
 struct Until(Instant);
 
 impl Idle {
-    pub(crate) fn new(seat: Seat) -> Idle {
-        Idle { began: Instant::now(), deadline: Arc::default(), seat }
+    pub(crate) fn new(slot: Seat) -> Idle {
+        Idle { began: Instant::now(), deadline: Arc::default(), seat: slot }
     }
 
-    /// Wakes its task, which has to be that of the connection, when a deadline may have come.
+    /// Wakes the current task whenever a deadline may have expired. Must be polled in the connection's task.
     pub(crate) async fn keep_waking(&self) -> Infallible {
         loop {
             let deadline = self.began + Duration::from_nanos(self.deadline.load(Ordering::Relaxed));
             let now = Instant::now();
-            // While a request is answered, the last deadline may pass. The next one is then later than this.
+            // The stored deadline may pass while a request is being handled. The next deadline is then at least
+            // `IDLE_MAX` from now.
             sleep_until(if deadline > now { deadline } else { now + IDLE_MAX }).await;
         }
     }
 }
 
 impl Timer for Idle {
-    fn sleep(&self, time: Duration) -> Pin<Box<dyn Sleep>> {
-        self.sleep_until(self.now() + time)
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
+        self.sleep_until(self.now() + duration)
     }
 
     fn sleep_until(&self, deadline: std::time::Instant) -> Pin<Box<dyn Sleep>> {

@@ -1,8 +1,8 @@
-//! A server for HTTP/1.1, and for HTTP/2 if the caller wants that. It limits the number of connections, can use TLS, and lets responses finish when it
-//! ends.
+//! An HTTP/1.1 server with optional HTTP/2 and TLS, a connection limit, timeouts for slow clients, and graceful
+//! shutdown.
 //!
-//! The caller answers the requests, and decides who may send them. [`is_this_machine`] checks whether a
-//! request was meant for this machine.
+//! Request handling and authorization are up to the caller. [`is_this_machine`] checks a `Host` header against DNS
+//! rebinding.
 
 mod host;
 mod http2;
@@ -21,4 +21,4 @@ pub use rustls;
 pub use server::{FORWARDED, Listener, Server, Tls};
 pub use socket::Socket;
 pub use stall::{Impatient, Patience};
-pub use times::Times;
+pub use times::{LatencySnapshot, Times};

@@ -1,4 +1,5 @@
-//! `Places`: the connections of one port. When all are taken, a new client gets that of the one who has been silent longest.
+//! `ConnectionLimit`: caps the connections of one port. At the limit, a new client evicts the connection that has been
+//! inactive longest.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::Instant;
 
-/// A connection without a whole request keeps its place at least this long.
+/// Grace period before a connection that waits for request headers can be evicted.
 const IDLE_MIN: Duration = Duration::from_millis(100);
 
-/// The tasks of the connections of one port. Dropping it ends them.
+/// The connection tasks of one port. Dropping this value aborts them.
 #[derive(Debug)]
 pub struct Places {
     count_max: usize,
@@ -19,35 +20,36 @@ pub struct Places {
     seats: HashMap<Id, (Seat, AbortHandle)>,
 }
 
-/// What one connection is doing. Cloning is cheap.
+/// The activity state of one connection, from which eviction is decided. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Seat(Arc<Doing>);
 
 #[derive(Debug)]
 struct Doing {
     began: Instant,
-    /// Whether it waits for the head of a request.
+    /// Whether the connection is waiting for request headers.
     is_idle: AtomicBool,
-    /// Since when it has done that, or else when a byte last moved. In milliseconds after `began`.
+    /// When the connection became idle or, if it is busy, last transferred a byte. In milliseconds after the slot was
+    /// created.
     since: AtomicU64,
 }
 
 impl Places {
-    /// Returns so many places, or fewer if the process may not have enough files.
+    /// Allows `count_max` connections, or fewer if the file descriptor limit is too low.
     pub fn new(count_max: usize) -> Places {
-        // A quarter of the files, because a process has several ports, and their requests need files too.
+        // Use at most a quarter of the file descriptors: a process has several ports, and requests open files too.
         let count_max = host::spare_handles().saturating_mul(2).min(count_max).max(1);
         Places { count_max, tasks: JoinSet::new(), seats: HashMap::new() }
     }
 
-    /// Returns how many there are.
+    /// Returns the effective connection limit.
     pub fn count_max(&self) -> usize {
         self.count_max
     }
 
-    /// Returns whether a place is free, if need be by ending a connection. An idle one goes first. Any other has to have been
-    /// silent for `silence_min`.
-    pub fn make_room(&mut self, silence_min: Duration) -> bool {
+    /// Returns whether a slot is free, evicting a connection if necessary. Idle connections are evicted first. A busy
+    /// connection is evicted only after it has transferred nothing for `inactivity_min`.
+    pub fn make_room(&mut self, inactivity_min: Duration) -> bool {
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             self.seats.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
         }
@@ -55,20 +57,22 @@ impl Places {
             return true;
         }
         let now = Instant::now();
-        let states = self
+        let victim = self
             .seats
             .iter()
-            .map(|(id, (seat, _))| (seat.is_idle(), now.saturating_duration_since(seat.since()), *id));
-        let may_go =
-            states.filter(|(is_idle, time, _)| *time >= if *is_idle { IDLE_MIN } else { silence_min });
-        let first = may_go.max_by_key(|(is_idle, time, _)| (*is_idle, *time));
-        first.and_then(|(.., id)| self.seats.remove(&id)).inspect(|(_, task)| task.abort()).is_some()
+            .map(|(id, (slot, _))| (slot.is_idle(), now.saturating_duration_since(slot.since()), *id))
+            .filter(|(is_idle, inactive, _)| *inactive >= if *is_idle { IDLE_MIN } else { inactivity_min })
+            .max_by_key(|(is_idle, inactive, _)| (*is_idle, *inactive));
+        let Some((.., id)) = victim else { return false };
+        let Some((_, task)) = self.seats.remove(&id) else { return false };
+        task.abort();
+        true
     }
 
-    /// Runs a connection.
-    pub fn spawn(&mut self, seat: Seat, connection: impl Future<Output = ()> + Send + 'static) {
+    /// Spawns the task of a connection, which occupies a slot until it ends.
+    pub fn spawn(&mut self, slot: Seat, connection: impl Future<Output = ()> + Send + 'static) {
         let task = self.tasks.spawn(connection);
-        self.seats.insert(task.id(), (seat, task));
+        self.seats.insert(task.id(), (slot, task));
     }
 
     /// Waits until all connections have ended.
@@ -90,9 +94,8 @@ impl Seat {
     }
 
     pub(crate) fn note_move(&self) {
-        self.0
-            .since
-            .store(self.0.began.elapsed().as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+        let elapsed_ms = self.0.began.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+        self.0.since.store(elapsed_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -113,24 +116,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_idle_connection_goes_first_and_a_busy_one_stays() {
-        let (mut places, second) = (Places::new(3), Duration::from_secs(1));
+        let mut limit = Places::new(3);
+        let second = Duration::from_secs(1);
         let mut enter = |is_idle| {
-            let (seat, (alive, ended)) = (Seat::default(), oneshot::channel::<()>());
-            seat.note_idle(is_idle);
-            places.spawn(seat.clone(), async move {
+            let slot = Seat::default();
+            let (alive, ended) = oneshot::channel::<()>();
+            slot.note_idle(is_idle);
+            limit.spawn(slot.clone(), async move {
                 let _alive = alive;
                 std::future::pending::<()>().await;
             });
-            (seat, ended)
+            (slot, ended)
         };
-        let [(busy, _), (_, silent), (_, idle)] = [false, false, true].map(&mut enter);
-        assert!(!places.make_room(second));
+        let (busy, _) = enter(false);
+        let (_, silent) = enter(false);
+        let (_, idle) = enter(true);
+        assert!(!limit.make_room(second));
         sleep(2 * second).await;
         for ended in [idle, silent] {
             busy.note_move();
-            assert!(places.make_room(second) && ended.await.is_err());
-            places.spawn(Seat::default(), std::future::pending());
+            assert!(limit.make_room(second) && ended.await.is_err());
+            limit.spawn(Seat::default(), std::future::pending());
         }
-        assert!(!places.make_room(second));
+        assert!(!limit.make_room(second));
     }
 }

@@ -1,4 +1,4 @@
-//! `Socket`: a TCP connection that sends mapped files by `sendfile`.
+//! `Socket`: a TCP connection that sends memory-mapped files with `sendfile`.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,15 +10,17 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-/// The kernel announces room only when a third of its buffer is free, for which a slow reader needs minutes. So a
-/// write that has waited this long is tried without that. Otherwise such a reader would count as stalled.
+/// A write that has been blocked this long is attempted without a readiness event. The kernel reports a socket as
+/// writable only when a third of its send buffer is free, which can take minutes, so a slow reader would otherwise
+/// count as stalled.
 const TRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A TCP connection. It sends the bytes of a [`host::Sendable`] without a copy.
+/// A TCP connection with zero-copy writes for the bytes of a [`host::Sendable`].
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
-    /// Since when writes wait for room. It stays until all room is used, or each piece would get a new time limit.
+    /// When writes began to block. Stays set until the send buffer is full again, or each small write would restart the
+    /// delay.
     full_since: Option<Instant>,
 }
 
@@ -31,33 +33,34 @@ impl Socket {
 impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(task, into)
+        Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(task, &[IoSlice::new(bytes)])
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
         self: Pin<&mut Self>,
-        task: &mut Context<'_>,
+        cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let is_file = |part: &IoSlice<'_>| !part.is_empty() && is_sendable(part);
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
-        let file = rest.first().filter(|_| others.iter().all(|part| part.is_empty()));
+        // A file is sent only after all buffers before it, to keep the byte order.
+        let file = if others.iter().all(|part| part.is_empty()) { rest.first() } else { None };
         let Socket { stream, full_since } = self.get_mut();
         let attempt = || match file {
             Some(file) => send_file(&*stream, file),
             None => send_parts(&*stream, others),
         };
         loop {
-            let sent = if stream.poll_write_ready(task)?.is_ready() {
+            let sent = if stream.poll_write_ready(cx)?.is_ready() {
                 *full_since = None;
                 stream.try_io(Interest::WRITABLE, attempt)
             } else if full_since.get_or_insert_with(Instant::now).elapsed() >= TRY_AFTER {
@@ -72,17 +75,17 @@ impl AsyncWrite for Socket {
         }
     }
 
-    /// Otherwise hyper would copy all parts into one buffer.
+    /// Without vectored writes, hyper would copy all slices into one buffer.
     fn is_write_vectored(&self) -> bool {
         true
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(task)
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(task)
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
@@ -96,9 +99,9 @@ mod tests {
 
     #[tokio::test]
     async fn parts_of_files_arrive_in_their_order_among_other_bytes() {
-        let home = tempfile::tempdir().unwrap();
-        let file = host::Disk::open(home.path()).unwrap().create_file("a".as_ref()).unwrap();
-        // More than a socket takes at once.
+        let dir = tempfile::tempdir().unwrap();
+        let file = host::Disk::open(dir.path()).unwrap().create_file("a".as_ref()).unwrap();
+        // Larger than the socket's send buffer.
         let content: Vec<u8> = (0..3_000_000_u32).flat_map(u32::to_le_bytes).collect();
         file.write_all_at(&content, 0).unwrap();
         let sendable = file.sendable(content.len() as u64).unwrap();
@@ -116,13 +119,13 @@ mod tests {
             }
             socket.shutdown().await.unwrap();
         };
-        let mut got = Vec::new();
-        tokio::join!(send, client.read_to_end(&mut got)).1.unwrap();
-        assert!(got == [b"head", &content[7..], &content[1..3], b"tail"].concat());
+        let mut received = Vec::new();
+        tokio::join!(send, client.read_to_end(&mut received)).1.unwrap();
+        assert!(received == [b"head", &content[7..], &content[1..3], b"tail"].concat());
     }
 
     #[tokio::test]
-    async fn a_write_that_has_waited_takes_the_little_room_that_a_slow_reader_has_made() {
+    async fn a_blocked_write_uses_the_little_buffer_space_that_a_slow_reader_has_freed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpSocket::new_v4().unwrap();
         client.set_recv_buffer_size(4 << 10).unwrap();

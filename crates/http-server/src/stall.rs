@@ -1,4 +1,5 @@
-//! `Impatient`: a connection that fails when its client is too slow with the head of a request, or takes no bytes for too long.
+//! `TimeoutSocket`: protection against slow clients (Slowloris). Fails a connection whose client sends request headers
+//! too slowly, or stops reading a response.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -12,57 +13,71 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::places::Seat;
 
-/// How long the head of a request may take once it has begun.
+/// Timeout for the headers of a request, from their first byte.
 pub(crate) const HEAD_MAX: Duration = Duration::from_secs(10);
 
-/// While others wait, a client may take no byte for this long.
+/// Write timeout under backpressure, when other requests wait for a resource that this response may hold.
 const CROWDED_STALL_MAX: Duration = Duration::from_secs(2);
 
-/// How long a client may take no byte of a response. The default waits for ever.
+/// Write timeouts for clients that stop reading a response. The default is no timeout.
 #[derive(Clone, Default)]
 pub struct Patience {
-    /// `None` for no limit.
+    /// How long a write may stay blocked. `None` for no limit.
     pub stall_max: Option<Duration>,
-    /// Returns whether others wait for something that a response may hold. The limit is two seconds then.
+    /// Returns whether other requests are waiting for a resource that a response may hold. The write timeout is then
+    /// two seconds.
     pub is_crowded: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// A connection that tells its seat when bytes move, and fails when its client is too slow.
+/// A socket wrapper that enforces the header and write timeouts, and reports activity to the connection's slot.
 #[derive(Debug)]
 pub struct Impatient<S> {
     socket: S,
     seat: Seat,
     patience: Patience,
-    /// Runs while a write waits, and has when that began.
-    writing: Option<(Instant, Pin<Box<Sleep>>)>,
-    /// When the seat became idle, and when the first byte came after that.
-    head: Option<(Instant, Instant)>,
+    /// Set while a write is blocked.
+    writing: Option<BlockedWrite>,
+    /// Set from the first byte of a request until its headers are complete.
+    head: Option<PartialHeaders>,
+    /// Timer for the header timeout.
     reading: Option<Pin<Box<Sleep>>>,
 }
 
+#[derive(Debug)]
+struct BlockedWrite {
+    since: Instant,
+    timer: Pin<Box<Sleep>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PartialHeaders {
+    /// When the connection became idle. Distinguishes this request from the previous one.
+    idle_since: Instant,
+    first_byte_at: Instant,
+}
+
 impl<S: Unpin> Impatient<S> {
-    /// Watches a socket.
-    pub fn new(socket: S, seat: Seat, patience: Patience) -> Impatient<S> {
-        Impatient { socket, seat, patience, writing: None, head: None, reading: None }
+    /// Wraps a socket.
+    pub fn new(socket: S, slot: Seat, timeouts: Patience) -> Impatient<S> {
+        Impatient { socket, seat: slot, patience: timeouts, writing: None, head: None, reading: None }
     }
 
-    fn watched(
-        &mut self,
-        task: &mut Context<'_>,
-        written: Poll<io::Result<usize>>,
-    ) -> Poll<io::Result<usize>> {
+    /// Passes the result of a write through, or fails the write if it has been blocked for too long.
+    fn watched(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if written.is_ready() {
-            (self.writing, self.head) = (None, None);
+            self.writing = None;
+            self.head = None;
             self.seat.note_move();
             return written;
         }
-        let (began, timer) =
-            self.writing.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(CROWDED_STALL_MAX))));
+        let BlockedWrite { since, timer } = self.writing.get_or_insert_with(|| BlockedWrite {
+            since: Instant::now(),
+            timer: Box::pin(sleep(CROWDED_STALL_MAX)),
+        });
         loop {
-            ready!(timer.as_mut().poll(task));
-            let Patience { stall_max, is_crowded } = &self.patience;
-            if stall_max.is_some_and(|most| began.elapsed() >= most)
-                || is_crowded.as_ref().is_some_and(|is| is())
+            ready!(timer.as_mut().poll(cx));
+            if self.patience.stall_max.is_some_and(|limit| since.elapsed() >= limit)
+                || self.patience.is_crowded.as_ref().is_some_and(|has_waiters| has_waiters())
             {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -74,21 +89,31 @@ impl<S: Unpin> Impatient<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Impatient<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (read, own) = (Pin::new(&mut self.socket).poll_read(task, into), &mut *self);
-        if !own.seat.is_idle() {
-            (own.head, own.reading) = (None, None);
-            return read.map(|read| read.inspect(|()| own.seat.note_move()));
+        let read = Pin::new(&mut self.socket).poll_read(cx, buf);
+        if !self.seat.is_idle() {
+            self.head = None;
+            self.reading = None;
+            if matches!(read, Poll::Ready(Ok(()))) {
+                self.seat.note_move();
+            }
+            return read;
         }
-        let idle_since = own.seat.since();
-        if own.head.is_none_or(|(known, _)| known != idle_since) {
-            (own.head, own.reading) = (read.is_ready().then(|| (idle_since, Instant::now())), None);
+        let idle_since = self.seat.since();
+        if self.head.is_none_or(|headers| headers.idle_since != idle_since) {
+            self.head = read.is_ready().then(|| PartialHeaders { idle_since, first_byte_at: Instant::now() });
+            self.reading = None;
         }
-        let Some((_, began)) = own.head.filter(|_| read.is_pending()) else { return read };
-        let timer = own.reading.get_or_insert_with(|| Box::pin(sleep_until(began + HEAD_MAX)));
-        timer.as_mut().poll(task).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        if read.is_ready() {
+            return read;
+        }
+        let Some(headers) = self.head else { return Poll::Pending };
+        let timer =
+            self.reading.get_or_insert_with(|| Box::pin(sleep_until(headers.first_byte_at + HEAD_MAX)));
+        ready!(timer.as_mut().poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
@@ -99,29 +124,29 @@ impl fmt::Debug for Patience {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Impatient<S> {
-    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(task, &[IoSlice::new(bytes)])
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
+        cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write_vectored(task, parts);
-        self.watched(task, written)
+        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, parts);
+        self.watched(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
         self.socket.is_write_vectored()
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(task)
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(task)
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
 
@@ -134,8 +159,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_client_is_served_until_it_stops() {
         let (mut client, socket) = tokio::io::duplex(1);
-        let patience = Patience { stall_max: Some(Duration::from_mins(1)), is_crowded: None };
-        let (mut socket, began) = (Impatient::new(socket, Seat::default(), patience), Instant::now());
+        let timeouts = Patience { stall_max: Some(Duration::from_mins(1)), is_crowded: None };
+        let mut socket = Impatient::new(socket, Seat::default(), timeouts);
+        let started = Instant::now();
         let read = async {
             for _ in 0..3 {
                 sleep(Duration::from_secs(50)).await;
@@ -143,17 +169,24 @@ mod tests {
             }
         };
         let (written, ()) = tokio::join!(socket.write_all(&[7; 9]), read);
-        assert_eq!((written.unwrap_err().kind(), began.elapsed().as_secs()), (io::ErrorKind::TimedOut, 210));
+        assert_eq!(
+            (written.unwrap_err().kind(), started.elapsed().as_secs()),
+            (io::ErrorKind::TimedOut, 210)
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_stays_until_others_wait() {
-        let ((_client, socket), began) = (tokio::io::duplex(1), Instant::now());
-        let patience = Patience {
+        let (_client, socket) = tokio::io::duplex(1);
+        let started = Instant::now();
+        let timeouts = Patience {
             stall_max: None,
-            is_crowded: Some(Arc::new(move || began.elapsed().as_secs() >= 500)),
+            is_crowded: Some(Arc::new(move || started.elapsed().as_secs() >= 500)),
         };
-        let written = Impatient::new(socket, Seat::default(), patience).write_all(&[7; 9]).await;
-        assert_eq!((written.unwrap_err().kind(), began.elapsed().as_secs()), (io::ErrorKind::TimedOut, 500));
+        let written = Impatient::new(socket, Seat::default(), timeouts).write_all(&[7; 9]).await;
+        assert_eq!(
+            (written.unwrap_err().kind(), started.elapsed().as_secs()),
+            (io::ErrorKind::TimedOut, 500)
+        );
     }
 }

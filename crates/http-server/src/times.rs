@@ -1,14 +1,14 @@
-//! `Times`: how long responses took to begin.
+//! `LatencyHistogram`: the time from a request to its response headers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The number of counters. Each one counts times up to twice as long as the one before it. The last but one
-/// ends at 4 seconds.
+/// Number of histogram buckets. The bounds are powers of two in microseconds, and the last finite bound is about 4
+/// seconds.
 const COUNTERS: usize = 24;
 
-/// Measures how long responses take to begin. It can be read at any time. Cloning is cheap.
+/// A lock-free histogram of the time from a request to its response headers. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Times(Arc<Counters>);
 
@@ -18,22 +18,30 @@ struct Counters {
     micros: AtomicU64,
 }
 
+/// The values of a latency histogram at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct LatencySnapshot {
+    /// Responses per bucket. Bucket 0 counts latencies below 1 microsecond, bucket `i` those from 2^(i-1) to below 2^i
+    /// microseconds, and the last bucket all others.
+    pub buckets: [u64; COUNTERS],
+    /// The sum of all latencies in microseconds.
+    pub sum_micros: u64,
+}
+
 impl Times {
-    pub(crate) fn note(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let place = usize::try_from(u64::BITS - micros.leading_zeros()).unwrap_or(COUNTERS);
-        if let Some(counter) = self.0.by_time.get(place.min(COUNTERS - 1)) {
+    pub(crate) fn note(&self, latency: Duration) {
+        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        let bucket = usize::try_from(u64::BITS - micros.leading_zeros()).unwrap_or(COUNTERS);
+        if let Some(counter) = self.0.by_time.get(bucket.min(COUNTERS - 1)) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
         self.0.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// Returns the number of responses by their time, and the sum of all times in microseconds. Element 0
-    /// counts responses below 1 microsecond, element `i` those from 2^(i-1) to below 2^i, and the last one
-    /// all others.
-    pub fn read(&self) -> ([u64; COUNTERS], u64) {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        (self.0.by_time.each_ref().map(read), read(&self.0.micros))
+    /// Returns the current values.
+    pub fn read(&self) -> LatencySnapshot {
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        LatencySnapshot { buckets: self.0.by_time.each_ref().map(load), sum_micros: load(&self.0.micros) }
     }
 }
 
@@ -43,12 +51,12 @@ mod tests {
 
     #[test]
     fn a_time_is_counted_below_the_first_power_of_two_above_it() {
-        let times = Times::default();
+        let latencies = Times::default();
         for micros in [0, 1, 3, 1000, u64::MAX >> 1] {
-            times.note(Duration::from_micros(micros));
+            latencies.note(Duration::from_micros(micros));
         }
-        let (by_time, micros) = times.read();
-        let places: Vec<usize> = (0..COUNTERS).filter(|place| by_time[*place] == 1).collect();
-        assert_eq!((places, micros), (vec![0, 1, 2, 10, 23], (u64::MAX >> 1) + 1004));
+        let LatencySnapshot { buckets, sum_micros } = latencies.read();
+        let filled: Vec<usize> = (0..COUNTERS).filter(|bucket| buckets[*bucket] == 1).collect();
+        assert_eq!((filled, sum_micros), (vec![0, 1, 2, 10, 23], (u64::MAX >> 1) + 1004));
     }
 }

@@ -1,4 +1,4 @@
-//! Spares the task of a connection needless polls.
+//! A waker filter that avoids polling a future when another future in the same task caused the wake-up.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Notes the wakes of one future, and passes them on to its task.
+/// A waker that records that its future was woken, and then wakes the task.
 struct Filter {
     task: Waker,
     is_woken: AtomicBool,
@@ -23,13 +23,14 @@ impl Wake for Filter {
     }
 }
 
-/// Runs a future, and polls it only for its own wakes, and not for those of other futures in its task.
+/// Wraps a future so that it is polled only after its own waker has fired, not for wake-ups of other futures in the
+/// same task.
 pub(crate) fn at_own_wakes<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
-    let mut known: Option<(Arc<Filter>, Waker)> = None;
-    poll_fn(move |task| {
-        known.take_if(|(filter, _)| !filter.task.will_wake(task.waker()));
-        let (filter, waker) = known.get_or_insert_with(|| {
-            let filter = Arc::new(Filter { task: task.waker().clone(), is_woken: AtomicBool::new(true) });
+    let mut cached: Option<(Arc<Filter>, Waker)> = None;
+    poll_fn(move |cx| {
+        cached.take_if(|(filter, _)| !filter.task.will_wake(cx.waker()));
+        let (filter, waker) = cached.get_or_insert_with(|| {
+            let filter = Arc::new(Filter { task: cx.waker().clone(), is_woken: AtomicBool::new(true) });
             (Arc::clone(&filter), Waker::from(filter))
         });
         if !filter.is_woken.swap(false, Ordering::Acquire) {
@@ -47,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts how often it was woken.
+    /// A test waker that counts its wake-ups.
     #[derive(Default)]
     struct Task(AtomicU8);
 
@@ -59,14 +60,16 @@ mod tests {
 
     #[test]
     fn a_wake_during_the_poll_is_not_lost() {
-        let (polls, task) = (Cell::new(0), Arc::new(Task::default()));
+        let polls = Cell::new(0);
+        let task = Arc::new(Task::default());
         let future = pin!(poll_fn(|context| {
             if polls.replace(polls.get() + 1) == 0 {
                 context.waker().wake_by_ref();
             }
             Poll::<()>::Pending
         }));
-        let (mut future, waker) = (pin!(at_own_wakes(future)), Waker::from(Arc::clone(&task)));
+        let mut future = pin!(at_own_wakes(future));
+        let waker = Waker::from(Arc::clone(&task));
         for _ in 0..3 {
             assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         }
@@ -75,31 +78,36 @@ mod tests {
 
     #[test]
     fn a_wake_after_the_poll_reaches_the_task_that_has_polled_last() {
-        let kept = RefCell::new(Waker::noop().clone());
+        let saved_waker = RefCell::new(Waker::noop().clone());
         let future = pin!(poll_fn(|context| {
-            kept.replace(context.waker().clone());
+            saved_waker.replace(context.waker().clone());
             Poll::<()>::Pending
         }));
-        let (mut future, tasks) = (pin!(at_own_wakes(future)), [(); 2].map(|()| Arc::new(Task::default())));
+        let mut future = pin!(at_own_wakes(future));
+        let tasks = [Arc::new(Task::default()), Arc::new(Task::default())];
         for task in &tasks {
             let waker = Waker::from(Arc::clone(task));
             assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         }
-        kept.borrow().wake_by_ref();
+        saved_waker.borrow().wake_by_ref();
         assert_eq!(tasks.map(|task| task.0.load(Ordering::Relaxed)), [0, 1]);
     }
 
     #[test]
     fn the_wakes_of_others_do_not_reach_the_future() {
-        let (polls, kept) = (Cell::new(0), RefCell::new(Waker::noop().clone()));
+        let polls = Cell::new(0);
+        let saved_waker = RefCell::new(Waker::noop().clone());
         let future = pin!(poll_fn(|context| {
             polls.set(polls.get() + 1);
-            kept.replace(context.waker().clone());
+            saved_waker.replace(context.waker().clone());
             Poll::<()>::Pending
         }));
-        let (mut future, waker) = (pin!(at_own_wakes(future)), Waker::from(Arc::new(Task::default())));
+        let mut future = pin!(at_own_wakes(future));
+        let waker = Waker::from(Arc::new(Task::default()));
         let found = [false, false, true].map(|is_own| {
-            is_own.then(|| kept.borrow().wake_by_ref());
+            if is_own {
+                saved_waker.borrow().wake_by_ref();
+            }
             assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
             polls.get()
         });

@@ -1,4 +1,4 @@
-//! `Api`: what all requests share.
+//! `ApiState`: the state that all HTTP requests share, including the concurrency limits of long-running requests.
 
 use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
@@ -18,20 +18,20 @@ use crate::server::http::reply::Problem;
 use crate::server::refusals::Sender;
 use crate::server::s3::Rest;
 
-/// The most event streams at the same time.
+/// Limit of concurrent `/v1/events` streams.
 const STREAMS_MAX: usize = 2048;
 
-/// The most readers of the log at the same time, and the most followers. Each of them has a thread.
+/// Limit of concurrent log readers, and separately of followers (tailing readers). Each occupies a thread.
 const READERS_MAX: usize = 256;
 
-/// The most requests for the newest rows of a table at the same time.
+/// Limit of concurrent requests for the newest rows of a table.
 const PEEKERS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Api {
     pub(super) daemon: Arc<Daemon>,
     pub(super) rest: Arc<Rest>,
-    /// What operators connect to.
+    /// The server of the HTTP API port.
     pub(super) server: Server,
     pub(super) description: Value,
     pub(super) events: Arc<Events>,
@@ -39,44 +39,45 @@ pub(super) struct Api {
     pub(super) bodies: Room,
     pub(super) event_streams: Places,
     pub(super) readers: Places,
-    /// Followers have places of their own. They stay for long, and must not keep out other readers.
+    /// Followers (tailing readers) are long-lived, so they have their own limit and cannot starve other readers.
     pub(super) followers: Places,
     pub(super) peekers: Places,
 }
 
-/// Room for a limited number of long answers.
+/// A concurrency limit for one kind of long-running request. Requests beyond the limit are rejected, not queued.
 #[derive(Debug)]
 pub(super) struct Places(Arc<Semaphore>);
 
 impl Api {
-    pub(super) fn new(daemon: &Arc<Daemon>, rest: &Arc<Rest>, description: Value) -> Api {
-        let budget = &daemon.budget;
-        // Long answers leave some of the connections to appends and probes.
-        let places = |count: usize, part: usize| {
-            Places(Arc::new(Semaphore::new(count.min(budget.connections / part))))
+    pub(super) fn new(server: &Arc<Daemon>, rest: &Arc<Rest>, openapi: Value) -> Api {
+        let budget = &server.budget;
+        // Each kind of long-running request gets only a fraction of the connections, to leave some for appends and probes.
+        let limit = |count: usize, divisor: usize| {
+            Places(Arc::new(Semaphore::new(count.min(budget.connections / divisor))))
         };
-        let (event_streams, readers, followers) =
-            (places(STREAMS_MAX, 2), places(READERS_MAX, 8), places(READERS_MAX, 4));
-        let (all, memory) =
-            ([&event_streams, &readers, &followers].map(|own| Arc::clone(&own.0)), budget.answers.clone());
-        let is_crowded =
-            move || memory.waiting() > 0 || all.iter().any(|places| places.available_permits() == 0);
+        let event_streams = limit(STREAMS_MAX, 2);
+        let readers = limit(READERS_MAX, 8);
+        let followers = limit(READERS_MAX, 4);
+        let semaphores = [&event_streams, &readers, &followers].map(|limit| Arc::clone(&limit.0));
+        let response_pool = budget.answers.clone();
+        // Under backpressure, clients that stop reading are disconnected, which frees their memory and permits.
+        let has_waiters = move || {
+            response_pool.waiting() > 0
+                || semaphores.iter().any(|semaphore| semaphore.available_permits() == 0)
+        };
+        let timeouts = Patience { stall_max: None, is_crowded: Some(Arc::new(has_waiters)) };
         Api {
-            daemon: Arc::clone(daemon),
+            daemon: Arc::clone(server),
             rest: Arc::clone(rest),
-            server: daemon
-                .credentials
-                .server(budget)
-                .with_http2()
-                .with_patience(Patience { stall_max: None, is_crowded: Some(Arc::new(is_crowded)) }),
-            description,
+            server: server.credentials.server(budget).with_http2().with_patience(timeouts),
+            description: openapi,
             events: Events::new(unix_ms()),
             history: Mutex::default(),
-            bodies: daemon.budget.bodies.clone(),
+            bodies: budget.bodies.clone(),
             event_streams,
             readers,
             followers,
-            peekers: places(PEEKERS_MAX, 1),
+            peekers: limit(PEEKERS_MAX, 1),
         }
     }
 
@@ -84,10 +85,11 @@ impl Api {
         &self.daemon.streams
     }
 
-    /// Counts records that were not appended, and tells the operator.
+    /// Counts a rejected append in the metrics, and reports it in the server's log.
     pub(super) fn note_refused(&self, stream: &str, sender: &Sender, problem: &Problem) {
-        let said = self.daemon.note_refused(stream, sender, (problem.code, &problem.detail));
-        said.inspect(|said| self.daemon.notes().say(said));
+        if let Some(message) = self.daemon.note_refused(stream, sender, (problem.code, &problem.detail)) {
+            self.daemon.notes().say(&message);
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The append to a named stream, in Loghold's own API.
+//! `POST /v1/streams/{stream}/records`: appends to a named stream through Loghold's native API.
 
 use budget::Share;
 use bytes::Bytes;
@@ -29,32 +29,36 @@ pub(super) struct Sending {
     each: Option<Batch>,
 }
 
-pub(super) async fn append(call: Call, sending: Sending) -> Result<Created<Appended>, Problem> {
-    let (Call { api, headers, body, client, stream, .. }, Sending { type_no, durability, behind, each }) =
-        (call, sending);
+pub(super) async fn append(call: Call, params: Sending) -> Result<Created<Appended>, Problem> {
+    let Call { api, headers, body, client, stream, .. } = call;
+    let Sending { type_no, durability, behind, each } = params;
     let appended = async {
-        let (all, key) = (api.streams(), single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned));
-        all.site().ok_or_else(Problem::no_streams)?;
-        let (sent, bytes_max) = (Sent::of(&headers), bytes_max(client));
-        let (form, mut body, mut share) = match &sent {
-            Some(sent) if sent.is_form(&headers) || (sent.is_one_event() && each.is_none()) => {
-                let (body, mut share) = Box::pin(intake::unpacked(&api, &headers, body, bytes_max)).await?;
-                let (form, body) = Box::pin(of_event(&api, sent, (body, &mut share), bytes_max)).await?;
-                (form, body, share)
+        let streams = api.streams();
+        let key = single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
+        streams.site().ok_or_else(Problem::no_streams)?;
+        let event_headers = Sent::of(&headers);
+        let bytes_max = bytes_max(client);
+        let (form, mut body, mut reservation) = match &event_headers {
+            Some(event) if event.is_form(&headers) || (event.is_one_event() && each.is_none()) => {
+                let (body, mut reservation) =
+                    Box::pin(intake::unpacked(&api, &headers, body, bytes_max)).await?;
+                let (form, body) = Box::pin(of_event(&api, event, body, &mut reservation, bytes_max)).await?;
+                (form, body, reservation)
             }
             _ => intake::records(&api, &headers, body, bytes_max).await?,
         };
         if let Some(Batch(each)) = each {
-            body = Box::pin(intake::elements(&api, (form, body, &mut share), each)).await?;
+            body = Box::pin(intake::elements(&api, form, body, &mut reservation, each)).await?;
         }
         let mut append =
-            Appending { type_no, durability, behind }.of(&api, (form, body, &mut share), key).await?;
-        if let Some(sent) = &sent {
-            append = Box::pin(enveloped(&api, append, sent, &mut share)).await?;
+            Appending { type_no, durability, behind }.of(&api, form, body, &mut reservation, key).await?;
+        if let Some(event) = &event_headers {
+            append = Box::pin(enveloped(&api, append, event, &mut reservation)).await?;
         }
+        let name = stream.unwrap_or_default();
         let mut appended =
-            Appended::from(all.change_holding(To::Name(&stream.unwrap_or_default()), append, share).await?);
-        if all.holds_answers() {
+            Appended::from(streams.change_holding(To::Name(&name), append, reservation).await?);
+        if streams.holds_answers() {
             appended.durability = "bucket".into();
         }
         Ok(Created(appended))
@@ -62,33 +66,40 @@ pub(super) async fn append(call: Call, sending: Sending) -> Result<Created<Appen
     appended.await.map_err(Problem::passing)
 }
 
-/// Returns the records of a body whose media type is that of an event, and says nothing about records.
+/// Extracts the records from a binary `CloudEvent` or a GitHub webhook form. For these requests, `Content-Type`
+/// describes the event and not how records are delimited.
 async fn of_event(
     api: &Api,
-    sent: &Sent,
-    (body, share): (Bytes, &mut Share),
+    event: &Sent,
+    body: Bytes,
+    reservation: &mut Share,
     bytes_max: usize,
 ) -> Result<(Form, Bytes), Problem> {
-    if sent.is_one_event() {
+    if event.is_one_event() {
         return Ok((Form::Whole, body));
     }
-    let divide = |form: &Bytes, limit| {
+    let split = |form: &Bytes, limit| {
         let json = payload(form);
-        Ok(Bytes::from(
-            ::intake::lines(json.as_deref().unwrap_or(form), ::intake::Format::Json.into(), limit)?
-                .into_owned(),
-        ))
+        let lines = ::intake::lines(json.as_deref().unwrap_or(form), ::intake::Format::Json.into(), limit)?;
+        Ok(Bytes::from(lines.into_owned()))
     };
-    Ok((Form::Lines, intake::convert(api, share, body.clone(), 2 * body.len()..bytes_max, divide).await?))
+    let lines = intake::convert(api, reservation, body.clone(), 2 * body.len()..bytes_max, split).await?;
+    Ok((Form::Lines, lines))
 }
 
-async fn enveloped(api: &Api, append: Append, sent: &Sent, share: &mut Share) -> Result<Append, Problem> {
+/// Wraps each record in an envelope with the event's headers, after reserving the additional memory.
+async fn enveloped(
+    api: &Api,
+    append: Append,
+    event: &Sent,
+    reservation: &mut Share,
+) -> Result<Append, Problem> {
     if append.type_no != 0 {
         return Err(Problem::invalid(
             "a record has either a type or the headers of its event: leave the parameter type out",
         ));
     }
-    let envelope = sent.envelope();
+    let envelope = event.envelope();
     let bytes = append.bytes_in(&envelope)?;
     if bytes > CONVERTED_BYTES_MAX {
         let limit = CONVERTED_BYTES_MAX >> 20;
@@ -97,6 +108,6 @@ async fn enveloped(api: &Api, append: Append, sent: &Sent, share: &mut Share) ->
             format!("the records have more than {limit} MiB, because each repeats the headers"),
         ));
     }
-    api.bodies.grow(share, share.bytes() + 2 * (bytes - append.body.len())).await?;
+    api.bodies.grow(reservation, reservation.bytes() + 2 * (bytes - append.body.len())).await?;
     Ok(append.enveloped(&envelope)?)
 }

@@ -1,4 +1,5 @@
-//! Reads the body of a request, or refuses one that a path does not take.
+//! Reads request bodies with backpressure: reading pauses until the memory pool grants a reservation. Also rejects
+//! bodies on routes that take none.
 
 use std::time::Duration;
 
@@ -14,63 +15,65 @@ use tokio::time::timeout;
 use crate::server::http::reply::Problem;
 use crate::server::patience::{FIRST_BYTES, Upload};
 
-/// A body up to this size counts as small. It is converted without a thread.
+/// Bodies up to this size are converted inline, without a blocking thread.
 pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// A body is in memory twice until it is written: as it came, and as the log takes it.
+/// Copies of a body in memory until it is written: the received bytes, and the log's write buffer.
 const COPIES: usize = 2;
 
-/// How long a client may take to send a body that is not wanted.
+/// Timeout for reading the body of a request whose route takes none.
 const TIME_MAX: Duration = Duration::from_mins(1);
 
-/// How long the rest of a refused body is read.
+/// Timeout for draining the rest of a rejected body.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How much of an unwanted body is read. A client that can finish sending is sure to get the refusal.
+/// How much is read of a body whose route takes none. A client that can finish sending is sure to see the error
+/// response.
 const UNWANTED_BYTES_MAX: usize = 16 << 10;
 
-/// Reads the whole body of a request, up to `bytes_max`, with the memory of a room.
+/// Reads a whole request body of up to `bytes_max`, and returns it with its reservation from `pool`.
 pub(super) async fn read(
-    room: &Room,
+    pool: &Room,
     headers: &HeaderMap,
     mut body: Body,
     bytes_max: usize,
 ) -> Result<(Bytes, Share), Problem> {
-    let announced = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
-    let is_too_long = announced > Some(bytes_max);
-    let read = if is_too_long {
+    let content_length = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
+    let is_too_long = content_length > Some(bytes_max);
+    let result = if is_too_long {
         Err(too_long(bytes_max))
     } else {
-        read_frames(room, &mut body, announced, bytes_max).await
+        read_frames(pool, &mut body, content_length, bytes_max).await
     };
-    if let Err(problem) = &read {
-        let waits = header(headers, EXPECT).is_some_and(|what| what.eq_ignore_ascii_case("100-continue"));
-        if problem.code != "too_slow" && !(is_too_long && waits) {
+    if let Err(problem) = &result {
+        let expects_continue =
+            header(headers, EXPECT).is_some_and(|value| value.eq_ignore_ascii_case("100-continue"));
+        if problem.code != "too_slow" && !(is_too_long && expects_continue) {
             Box::pin(skip(body, bytes_max.saturating_mul(4))).await;
         }
     }
-    read
+    result
 }
 
 async fn read_frames(
-    room: &Room,
+    pool: &Room,
     body: &mut Body,
-    announced: Option<usize>,
+    content_length: Option<usize>,
     bytes_max: usize,
 ) -> Result<(Bytes, Share), Problem> {
-    let (mut bytes, mut share, mut upload) = (Vec::new(), Share::default(), Upload::default());
-    // Half as much again leaves room for what its records take besides their bytes.
+    let (mut bytes, mut reservation, mut upload) = (Vec::new(), Share::default(), Upload::default());
+    // A large body reserves an extra 50 % for per-record overhead.
     let cost = |len: usize| COPIES * len + if len <= SMALL_BYTES_MAX { 0 } else { len / 2 };
-    // A body of known length ends with its last byte. Waiting to be told so would take another poll.
+    // A body of known length ends with its last byte. Checking for that here saves one more poll.
     while !body.is_end_stream() {
-        let holds = Some(room).filter(|_| bytes.len() > FIRST_BYTES);
-        let slow = || {
-            Problem::new(
+        let held_pool = (bytes.len() > FIRST_BYTES).then_some(pool);
+        let Some(next) = upload.next(held_pool, body.frame()).await else {
+            return Err(Problem::new(
                 "too_slow",
                 "the request has taken a minute, or was too slow while others waited for its memory",
-            )
+            ));
         };
-        let Some(frame) = upload.next(holds, body.frame()).await.ok_or_else(slow)? else { break };
+        let Some(frame) = next else { break };
         let Ok(data) = frame.map_err(|_| Problem::invalid("the body ends early"))?.into_data() else {
             continue;
         };
@@ -79,36 +82,38 @@ async fn read_frames(
             return Err(too_long(bytes_max));
         }
         if len > FIRST_BYTES {
-            // Nobody knows how long a body without a length becomes, so a long one takes its share at once.
-            let whole = announced.unwrap_or(if len <= SMALL_BYTES_MAX { len } else { len.max(16 << 20) });
-            room.grow(&mut share, cost(whole)).await?;
-            bytes.reserve_exact(announced.unwrap_or(0).saturating_sub(bytes.len()));
+            // The final size of a chunked body is unknown, so once it is no longer small it reserves for 16 MiB in one
+            // step.
+            let expected_len =
+                content_length.unwrap_or(if len <= SMALL_BYTES_MAX { len } else { len.max(16 << 20) });
+            pool.grow(&mut reservation, cost(expected_len)).await?;
+            bytes.reserve_exact(content_length.unwrap_or(0).saturating_sub(bytes.len()));
         }
         upload.note(data.len());
         bytes.extend_from_slice(&data);
     }
-    share.shrink(cost(bytes.len()));
-    Ok((bytes.into(), share))
+    reservation.shrink(cost(bytes.len()));
+    Ok((bytes.into(), reservation))
 }
 
 fn too_long(bytes_max: usize) -> Problem {
     Problem::new("too_large", format!("a request has {} MiB at the most", bytes_max >> 20))
 }
 
-/// Reads a refused body without keeping it. Most clients look for an answer only when they have sent all.
+/// Reads and discards a rejected body. Most clients read the response only after they have sent the whole request.
 async fn skip(mut body: Body, bytes_max: usize) {
-    let mut left = bytes_max;
-    let all = async {
-        while left > 0
+    let mut remaining = bytes_max;
+    let drain = async {
+        while remaining > 0
             && let Some(Ok(frame)) = body.frame().await
         {
-            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+            remaining = remaining.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
         }
     };
-    let _too_slow = timeout(WAIT_MAX, all).await;
+    let _timed_out = timeout(WAIT_MAX, drain).await;
 }
 
-/// Fails if the body has a value. Some clients send `{}` or `null` with every request, which is no value.
+/// Fails unless the body is empty. `{}` and `null` count as empty, because some clients send them with every request.
 pub(super) async fn expect_empty(body: Body) -> Result<(), Problem> {
     if body.is_end_stream() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! `/v1/coverage`: which blocks of a dataset can be read, in as many parts as a chart can show. Pure.
+//! `/v1/coverage`: which blocks of a dataset are readable, downsampled to as many intervals as a chart can show. No
+//! I/O.
 
 use std::ops::Range;
 
@@ -32,47 +33,64 @@ pub(super) struct Run {
     pub(super) part: Part,
 }
 
-/// Blocks that are wanted and cannot be read.
+/// A range of blocks that is wanted but not readable, with its state.
 type Missing = (Range<u64>, Part);
 
-/// A part of the blocks, the number of its readable ones, and the worst state among the missing ones.
-type Judged = (Range<u64>, u64, Part);
+/// One of the equal-length intervals into which the requested blocks are divided.
+struct Interval {
+    blocks: Range<u64>,
+    readable_count: u64,
+    /// The worst state among the interval's missing blocks.
+    worst: Part,
+}
 
-/// Returns the block ranges of chunks that are wanted and cannot be read.
+/// Returns the block ranges of chunks that are wanted but not readable.
 pub(super) fn missing(unready: &[ChunkStatus]) -> Vec<Missing> {
     let wanted = unready.iter().filter(|status| is_missing(status));
-    let part = |state| match state {
+    let state_of = |state| match state {
         ChunkState::Failed | ChunkState::Away => Part::Failed,
         _ => Part::Coming,
     };
-    wanted.map(|status| (status.block_range.clone(), part(status.state))).collect()
+    wanted.map(|status| (status.block_range.clone(), state_of(status.state))).collect()
 }
 
-/// Returns the range from the first to the last block of which anything is known.
-pub(super) fn whole(here: &[Range<u64>], missing: &[Missing]) -> Range<u64> {
-    let all = || here.iter().chain(missing.iter().map(|(blocks, _)| blocks));
+/// Returns the smallest range that covers all readable and missing blocks.
+pub(super) fn whole(readable: &[Range<u64>], missing: &[Missing]) -> Range<u64> {
+    let all = || readable.iter().chain(missing.iter().map(|(blocks, _)| blocks));
     let start = all().map(|blocks| blocks.start).min().unwrap_or(0);
     start..all().map(|blocks| blocks.end).max().unwrap_or(start)
 }
 
-/// Divides `blocks` into at most `parts` parts of equal length, and returns the worst state in each.
-/// Neighbouring parts in the same state are joined. The ranges in `here` must not overlap.
-pub(super) fn runs(here: &[Range<u64>], missing: &[Missing], blocks: &Range<u64>, parts: usize) -> Vec<Run> {
+/// Divides `blocks` into at most `parts` intervals of equal length, and returns the worst state of each. Adjacent
+/// intervals in the same state are merged. The ranges in `readable` must not overlap.
+pub(super) fn runs(
+    readable: &[Range<u64>],
+    missing: &[Missing],
+    blocks: &Range<u64>,
+    parts: usize,
+) -> Vec<Run> {
     let length = blocks.end.saturating_sub(blocks.start).div_ceil(parts.max(1) as u64).max(1);
     let starts = (blocks.start..blocks.end).step_by(usize::try_from(length).unwrap_or(usize::MAX));
-    let new_part = |start: u64| (start..start.saturating_add(length).min(blocks.end), 0, Part::Here);
-    let mut judged: Vec<Judged> = starts.map(new_part).collect();
-    for range in here {
-        for (part, readable, _) in touched(&mut judged, range) {
-            *readable += range.end.min(part.end) - range.start.max(part.start);
+    let new_interval = |start: u64| Interval {
+        blocks: start..start.saturating_add(length).min(blocks.end),
+        readable_count: 0,
+        worst: Part::Here,
+    };
+    let mut intervals: Vec<Interval> = starts.map(new_interval).collect();
+    for range in readable {
+        for interval in touched(&mut intervals, range) {
+            interval.readable_count +=
+                range.end.min(interval.blocks.end) - range.start.max(interval.blocks.start);
         }
     }
     for (range, state) in missing {
-        touched(&mut judged, range).for_each(|(_, _, worst)| *worst = (*worst).max(*state));
+        for interval in touched(&mut intervals, range) {
+            interval.worst = interval.worst.max(*state);
+        }
     }
     let mut runs: Vec<Run> = Vec::new();
-    for (Range { start, end }, readable, worst) in judged {
-        let part = worst.max(match readable {
+    for Interval { blocks: Range { start, end }, readable_count, worst } in intervals {
+        let part = worst.max(match readable_count {
             0 => Part::None,
             all if all == end - start => Part::Here,
             _ => Part::Partly,
@@ -85,10 +103,13 @@ pub(super) fn runs(here: &[Range<u64>], missing: &[Missing], blocks: &Range<u64>
     runs
 }
 
-/// Returns the parts that have blocks of this range.
-fn touched<'a>(parts: &'a mut [Judged], range: &'a Range<u64>) -> impl Iterator<Item = &'a mut Judged> {
-    let first = parts.partition_point(|(part, ..)| part.end <= range.start);
-    parts.iter_mut().skip(first).take_while(|(part, ..)| part.start < range.end)
+/// Returns the intervals that overlap `range`.
+fn touched<'a>(
+    intervals: &'a mut [Interval],
+    range: &'a Range<u64>,
+) -> impl Iterator<Item = &'a mut Interval> {
+    let first = intervals.partition_point(|interval| interval.blocks.end <= range.start);
+    intervals.iter_mut().skip(first).take_while(|interval| interval.blocks.start < range.end)
 }
 
 #[cfg(test)]
@@ -104,11 +125,11 @@ mod tests {
 
     #[test]
     fn each_part_shows_the_worst_of_its_blocks() {
-        let here = [0..40, 45..60];
+        let readable = [0..40, 45..60];
         let missing = [(40..42, Part::Coming), (70..80, Part::Failed), (78..95, Part::Coming)];
-        let all = whole(&here, &missing);
+        let all = whole(&readable, &missing);
         assert_eq!(all, 0..95);
-        let runs = runs(&here, &missing, &all, 10);
+        let runs = runs(&readable, &missing, &all, 10);
         assert_eq!(
             shown(&runs),
             "0..40 Here 40..50 Coming 50..60 Here 60..70 None 70..80 Failed 80..95 Coming"
@@ -116,23 +137,23 @@ mod tests {
     }
 
     #[test]
-    fn a_look_at_few_blocks_shows_each_of_them() {
-        let here = [5..7, 8..9];
+    fn a_small_range_shows_each_block() {
+        let readable = [5..7, 8..9];
         assert_eq!(
-            shown(&runs(&here, &[], &(4..10), 1000)),
+            shown(&runs(&readable, &[], &(4..10), 1000)),
             "4..5 None 5..7 Here 7..8 None 8..9 Here 9..10 None"
         );
-        assert_eq!(shown(&runs(&here, &[], &(4..10), 1)), "4..10 Partly");
+        assert_eq!(shown(&runs(&readable, &[], &(4..10), 1)), "4..10 Partly");
         assert_eq!(runs(&[], &[], &(0..0), 7), []);
         let last = u64::MAX - 3..u64::MAX;
         assert_eq!(shown(&runs(std::slice::from_ref(&last), &[], &last, 7)).matches("Here").count(), 1);
     }
 
     #[test]
-    fn a_hundred_thousand_ranges_are_as_many_runs_as_were_asked_for() {
-        let here: Vec<Range<u64>> = (0..100_000).map(|at| at * 100..at * 100 + 90).collect();
-        let all = whole(&here, &[]);
-        assert_eq!(shown(&runs(&here, &[], &all, 1200)), format!("0..{} Partly", all.end));
-        assert!(runs(&here, &[], &(0..100_000), 4000).len() <= 4000);
+    fn a_hundred_thousand_ranges_give_no_more_runs_than_requested() {
+        let readable: Vec<Range<u64>> = (0..100_000).map(|at| at * 100..at * 100 + 90).collect();
+        let all = whole(&readable, &[]);
+        assert_eq!(shown(&runs(&readable, &[], &all, 1200)), format!("0..{} Partly", all.end));
+        assert!(runs(&readable, &[], &(0..100_000), 4000).len() <= 4000);
     }
 }

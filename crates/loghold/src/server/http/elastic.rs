@@ -1,4 +1,5 @@
-//! The routes that Elasticsearch's clients and shippers need to send documents. They only decode, and call the door.
+//! The subset of the Elasticsearch API that clients and log shippers need to index documents. Handlers decode the
+//! request and call the write path.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -29,14 +30,15 @@ use crate::server::http::reply::{JSON, Json, Problem, text};
 use crate::server::refusals::Sender;
 use crate::server::rights::Scope;
 
-/// The release whose requests are understood. Shippers choose their form by it.
+/// The Elasticsearch version that the server reports. Shippers choose their request format by it.
 const VERSION: &str = "8.17.0";
 
-/// A request is expected to take so many times its bytes, and at least the second number.
+/// Initial memory estimate for a decoded request, as a multiple of its body size.
 const GROWTH: usize = 4;
+/// Lower limit of the initial memory estimate.
 const BYTES_MIN: usize = 16 << 10;
 
-/// How many streams of one request are appended to at a time.
+/// How many streams of one bulk request are appended to concurrently.
 const APPENDS_MAX: usize = 16;
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -49,89 +51,99 @@ pub(super) struct Indexing {
     pipeline: Option<String>,
 }
 
-/// The first record of a batch, or why it has none.
+/// The id of the first record of an appended batch, or the error that prevented the append.
 type Stored = Result<u64, Problem>;
 
 pub(super) async fn bulk(
     call: Call,
     Indexing { index, pipeline, .. }: Indexing,
 ) -> Result<Response<Body>, Problem> {
-    let read = move |body: &Bytes, limit| Bulk::read(body, index.as_deref(), limit);
-    let (api, sender) = (Arc::clone(&call.api), call.sender.clone());
-    let (bulk, stored, mut share) = store(call, pipeline, read).await.map_err(Problem::passing)?;
-    // Some shippers look only at the status, so it tells them if nothing was stored for a cause that all items share.
-    if let Some(Err(problem)) =
-        stored.first().filter(|_| stored.iter().all(|own| own.as_ref().is_err_and(|own| own.status == 503)))
+    let parse = move |body: &Bytes, limit| Bulk::read(body, index.as_deref(), limit);
+    let api = Arc::clone(&call.api);
+    let sender = call.sender.clone();
+    let (bulk, results, mut reservation) = store(call, pipeline, parse).await.map_err(Problem::passing)?;
+    // Some shippers check only the HTTP status, so the whole request fails if every batch failed with 503.
+    if let Some(Err(problem)) = results.first()
+        && results.iter().all(|result| result.as_ref().is_err_and(|problem| problem.status == 503))
     {
         return Err(problem.clone());
     }
-    let (mut items, mut told) = (Vec::new(), vec![false; stored.len()]);
+    let mut items = Vec::new();
+    let mut reported_batches = vec![false; results.len()];
     let mut has_errors = false;
     for item in &bulk.items {
-        let outcome = outcome_of(item, &stored);
-        // A shipper may not say that it drops documents, so the daemon does.
-        if let (Err(problem), Some((batch, told))) =
-            (&outcome, bulk.batches.get(item.batch).zip(told.get_mut(item.batch)))
-            && !std::mem::replace(told, true)
+        let outcome = outcome_of(item, &results);
+        // A shipper may drop rejected documents silently, so the server reports the rejection, once per batch.
+        if let Err(problem) = &outcome
+            && let Some(batch) = bulk.batches.get(item.batch)
+            && let Some(is_reported) = reported_batches.get_mut(item.batch)
+            && !*is_reported
         {
+            *is_reported = true;
             api.note_refused(&batch.stream, &sender, problem);
         }
         has_errors |= outcome.is_err();
-        items.extend((!items.is_empty()).then_some(b','));
+        if !items.is_empty() {
+            items.push(b',');
+        }
         write_item(&mut items, item, &outcome);
     }
     drop(bulk);
-    let answer =
+    let response =
         [format!(r#"{{"errors":{has_errors},"took":0,"items":["#).as_bytes(), &items, b"]}"].concat();
-    // The documents are stored, so the answer must not fail. It keeps the request's memory if there is no other.
-    let mut own = Share::default();
-    share.shrink(answer.len());
-    let memory = if api.daemon.budget.answers.try_grow(&mut own, answer.len()) { own } else { share };
-    Ok(text(JSON, holding(answer.into(), memory)))
+    // The documents are already stored, so the response must not fail. If the response pool is exhausted, the response
+    // keeps the request's reservation instead.
+    let mut response_reservation = Share::default();
+    reservation.shrink(response.len());
+    let is_reserved = api.daemon.budget.answers.try_grow(&mut response_reservation, response.len());
+    let memory = if is_reserved { response_reservation } else { reservation };
+    Ok(text(JSON, holding(response.into(), memory)))
 }
 
 pub(super) async fn document(
     call: Call,
     Indexing { index, id, pipeline }: Indexing,
 ) -> Result<Response<Body>, Problem> {
-    let (index, own_id) = (index.unwrap_or_default(), id.clone());
-    let read = move |body: &Bytes, _| Ok(Bulk::of_document(body, &index, own_id.as_deref()));
-    let (bulk, stored, _share) = store(call, pipeline, read).await.map_err(Problem::passing)?;
+    let index = index.unwrap_or_default();
+    let document_id = id.clone();
+    let parse = move |body: &Bytes, _| Ok(Bulk::of_document(body, &index, document_id.as_deref()));
+    let (bulk, results, _reservation) = store(call, pipeline, parse).await.map_err(Problem::passing)?;
     let item = bulk.items.first().expect("a document has an item");
-    let id = outcome_of(item, &stored).map(|record| id.unwrap_or_else(|| record.to_string()))?;
+    let record = outcome_of(item, &results)?;
+    let id = id.unwrap_or_else(|| record.to_string());
     let shards = json!({ "total": 1, "successful": 1, "failed": 0 });
     let created =
         json!({ "_index": *item.index, "_id": id, "_version": 1, "result": "created", "_shards": shards });
-    let mut answer = text(JSON, created.to_string());
-    *answer.status_mut() = StatusCode::CREATED;
-    Ok(answer)
+    let mut response = text(JSON, created.to_string());
+    *response.status_mut() = StatusCode::CREATED;
+    Ok(response)
 }
 
-/// Reads a request, and appends each of its batches on its own.
+/// Reads and parses a request, and appends each batch (the documents of one stream) independently.
 async fn store(
     Call { api, headers, body, client, sender, .. }: Call,
     pipeline: Option<String>,
-    read: impl Fn(&Bytes, usize) -> Result<Bulk, intake::Error> + Clone + Send + 'static,
+    parse: impl Fn(&Bytes, usize) -> Result<Bulk, intake::Error> + Clone + Send + 'static,
 ) -> Result<(Bulk, Vec<Stored>, Share), Problem> {
     api.streams().site().ok_or_else(Problem::no_streams)?;
-    let (body, mut share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
+    let (body, mut reservation) = unpacked(&api, &headers, body, bytes_max(client)).await?;
     if pipeline.is_some_and(|name| !["", "_none"].contains(&name.as_str())) {
         return Err(Problem::invalid(Bulk::NO_PIPELINE));
     }
     let sizes = BYTES_MIN.max(GROWTH * body.len())..CONVERTED_BYTES_MAX;
-    let mut bulk = convert(&api, &mut share, body, sizes, read).await?;
-    // The log takes a copy of the records. The memory of their items covers what else they need.
-    api.bodies
-        .grow(&mut share, bulk.bytes + bulk.batches.iter().map(|batch| batch.lines.len()).sum::<usize>())
-        .await?;
+    let mut bulk = convert(&api, &mut reservation, body, sizes, parse).await?;
+    // The log copies the records, so reserve their size again. The memory counted for the items covers the per-record overhead.
+    let record_bytes: usize = bulk.batches.iter().map(|batch| batch.lines.len()).sum();
+    api.bodies.grow(&mut reservation, bulk.bytes + record_bytes).await?;
     let appends: Vec<_> =
-        bulk.batches.iter_mut().map(|batch| append(&api, (&headers, &sender), batch)).collect();
-    let stored =
-        iter(appends).buffered(APPENDS_MAX).map(|stored| stored.map_err(Problem::passing)).collect().await;
-    Ok((bulk, stored, share))
+        bulk.batches.iter_mut().map(|batch| append(&api, &headers, &sender, batch)).collect();
+    let results =
+        iter(appends).buffered(APPENDS_MAX).map(|result| result.map_err(Problem::passing)).collect().await;
+    Ok((bulk, results, reservation))
 }
 
-async fn append(api: &Api, (headers, sender): (&HeaderMap, &Sender), batch: &mut Batch) -> Stored {
+/// Appends one batch. Authorization is checked per batch, because a bulk request can name several streams.
+async fn append(api: &Api, headers: &HeaderMap, sender: &Sender, batch: &mut Batch) -> Stored {
     expect(&sender.rights, Scope::Append, Some(&batch.stream))?;
     expect_stream_name(&batch.stream)?;
     if batch.lines.is_empty() {
@@ -139,26 +151,28 @@ async fn append(api: &Api, (headers, sender): (&HeaderMap, &Sender), batch: &mut
     }
     let key = single(headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
     let append =
-        Appending::default().without_memory((Form::Lines, std::mem::take(&mut batch.lines).into()), key);
-    Ok(api.streams().change(To::Name(&batch.stream), append).await?.first.map_or(0, rtrans::TransId::get))
+        Appending::default().without_memory(Form::Lines, std::mem::take(&mut batch.lines).into(), key);
+    let appended = api.streams().change(To::Name(&batch.stream), append).await?;
+    Ok(appended.first.map_or(0, rtrans::TransId::get))
 }
 
-/// Returns the record of an item.
-fn outcome_of(item: &Item, stored: &[Stored]) -> Stored {
-    let place = item.record.as_ref().map_err(Problem::invalid)?;
-    Ok(stored.get(item.batch).expect("each batch has an outcome").clone()? + place)
+/// Returns the record id of a bulk item, or the error of the item or its batch.
+fn outcome_of(item: &Item, results: &[Stored]) -> Stored {
+    let offset = item.record.as_ref().map_err(Problem::invalid)?;
+    Ok(results.get(item.batch).expect("each batch has an outcome").clone()? + offset)
 }
 
 fn write_item(out: &mut Vec<u8>, item: &Item, outcome: &Stored) {
     let _cannot_fail = write!(out, r#"{{"{}":{{"_index":"#, item.action.name());
     push_text(out, item.index.as_bytes());
-    // A client may fail on an id that is no UTF-8, and would then send all documents again.
+    // Invalid UTF-8 in an id is replaced. A client could otherwise fail to parse the response, and resend all
+    // documents.
     let id = item.id.as_deref().map(String::from_utf8_lossy);
     let _cannot_fail = match (outcome, id) {
         (Ok(record), None) => write!(out, r#","_id":"{record}","result":"created","status":201}}}}"#),
         (Ok(_), Some(id)) => write!(out, r#","_id":{id},"result":"created","status":201}}}}"#),
         (Err(problem), id) => {
-            // Clients send an item again after 429.
+            // Elasticsearch clients treat 429 as backpressure, and retry the item.
             let status = if problem.status == 503 { 429 } else { problem.status };
             write!(
                 out,
@@ -181,8 +195,8 @@ pub(super) fn version(_: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
 }
 
 pub(super) fn licence(_: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
-    let licence = json!({ "uid": "loghold", "type": "basic", "mode": "basic", "status": "active" });
-    Ok(Json(json!({ "license": licence, "features": { "ilm": { "available": false, "enabled": false } } })))
+    let license = json!({ "uid": "loghold", "type": "basic", "mode": "basic", "status": "active" });
+    Ok(Json(json!({ "license": license, "features": { "ilm": { "available": false, "enabled": false } } })))
 }
 
 pub(super) fn health(call: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
@@ -191,12 +205,13 @@ pub(super) fn health(call: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({ "cluster_name": "loghold", "status": if is_ready { "green" } else { "red" } })))
 }
 
-/// A row is there as soon as its document is acknowledged.
+/// `_refresh` is a no-op: a row is visible as soon as its document is acknowledged.
 pub(super) fn refresh(_: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({ "_shards": { "total": 1, "successful": 1, "failed": 0 } })))
 }
 
-/// Shippers send nothing until their template or policy seems to be there. It has no effect.
+/// Pretends that any template or ILM policy exists, because shippers send nothing until theirs does. Templates have no
+/// effect.
 pub(super) fn template(_: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({})))
 }
@@ -205,17 +220,18 @@ pub(super) async fn put_template(
     Call { api, headers, body, client, .. }: Call,
     _: Nothing,
 ) -> Result<Json<Value>, Problem> {
-    let (body, _share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
+    let (body, _reservation) = unpacked(&api, &headers, body, bytes_max(client)).await?;
     if Bulk::sets_pipeline(&body) {
         return Err(Problem::invalid(Bulk::NO_PIPELINE));
     }
     Ok(Json(json!({ "acknowledged": true })))
 }
 
-/// Programs make an index before they send to it. Each seems to exist, and its first document makes the stream.
-pub(super) async fn index(call: Call, nothing: Nothing) -> Result<Json<Value>, Problem> {
+/// Pretends that any index exists or was created, because clients create one before they send to it. The first document
+/// creates the stream.
+pub(super) async fn index(call: Call, params: Nothing) -> Result<Json<Value>, Problem> {
     if !is_of_client(&call.headers) {
         return Err(Problem::new("not_found", "there is no such path: /openapi.json lists them"));
     }
-    put_template(call, nothing).await
+    put_template(call, params).await
 }

@@ -1,4 +1,5 @@
-//! Answers that go on until somebody stops. An owner marks them, so that a standby can end them at its own stop as the owner would.
+//! Unbounded streaming responses (followed logs, event streams). The owner marks them with a header, so that a standby
+//! that proxies one can end it cleanly at its own shutdown, as the owner would.
 
 use axum::body::Body;
 use futures_util::StreamExt;
@@ -13,39 +14,42 @@ use crate::server::http::reply::{EVENTS, streamed};
 
 const ENDLESS: HeaderName = HeaderName::from_static("loghold-endless");
 
-/// Returns such an answer of lines or of events.
-pub(super) fn endless(kind: &'static str, body: Body) -> Response<Body> {
-    let mut answer = streamed(kind, body);
-    answer.headers_mut().insert(ENDLESS, HeaderValue::from_static("1"));
-    answer
+/// Returns a streaming response of NDJSON or server-sent events, marked as unbounded.
+pub(super) fn endless(media_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = streamed(media_type, body);
+    response.headers_mut().insert(ENDLESS, HeaderValue::from_static("1"));
+    response
 }
 
-/// Lets such an answer end after a whole line or event, once the sender of `running` is dropped. Any other answer would
-/// look complete then, and stays as it is.
-pub(super) fn until_stop(answer: Response<Body>, running: watch::Receiver<()>) -> Response<Body> {
-    if !answer.headers().contains_key(ENDLESS) {
-        return answer;
+/// Ends an unbounded response at the next line or event boundary once the sender of `running` is dropped. Other
+/// responses pass unchanged, because truncating them cleanly would make them look complete.
+pub(super) fn until_stop(response: Response<Body>, running: watch::Receiver<()>) -> Response<Body> {
+    if !response.headers().contains_key(ENDLESS) {
+        return response;
     }
-    let of_events = header(answer.headers(), CONTENT_TYPE.as_str()) == Some(EVENTS);
-    let ends = Ends { needed: if of_events { 2 } else { 1 }, seen: 2 };
-    answer.map(|body| {
-        let pieces =
-            unfold((body.into_data_stream(), ends, running), |(mut pieces, mut ends, running)| async move {
-                let mut piece = tokio::select! {
+    let is_sse = header(response.headers(), CONTENT_TYPE.as_str()) == Some(EVENTS);
+    let boundary = Ends { needed: if is_sse { 2 } else { 1 }, seen: 2 };
+    response.map(|body| {
+        let frames = unfold(
+            (body.into_data_stream(), boundary, running),
+            |(mut frames, mut boundary, running)| async move {
+                let mut frame = tokio::select! {
                     biased;
-                    () = end_of(running.clone()), if ends.is_whole() => return None,
-                    piece = pieces.next() => piece?,
+                    () = end_of(running.clone()), if boundary.is_whole() => return None,
+                    frame = frames.next() => frame?,
                 };
-                if let Ok(piece) = &mut piece {
-                    piece.truncate(ends.pass(piece, running.has_changed().is_err()));
+                if let Ok(frame) = &mut frame {
+                    frame.truncate(boundary.pass(frame, running.has_changed().is_err()));
                 }
-                Some((piece, (pieces, ends, running)))
-            });
-        Body::from_stream(pieces)
+                Some((frame, (frames, boundary, running)))
+            },
+        );
+        Body::from_stream(frames)
     })
 }
 
-/// How many ends of lines in a row finish an item, and how many have just passed.
+/// Finds item boundaries in a byte stream by counting consecutive newlines: one ends an NDJSON line, two end a
+/// server-sent event.
 #[derive(Clone, Copy, Debug)]
 struct Ends {
     needed: usize,
@@ -57,17 +61,20 @@ impl Ends {
         self.seen >= self.needed
     }
 
-    /// Returns how many bytes of a piece pass. During a stop, those are the rest of the present item.
-    fn pass(&mut self, piece: &[u8], is_stopping: bool) -> usize {
-        let first = if is_stopping { 0 } else { piece.len().saturating_sub(self.needed) };
-        self.seen = if first > 0 { 0 } else { self.seen };
-        for (place, byte) in piece.iter().enumerate().skip(first) {
+    /// Returns how many bytes of `frame` to forward: all of them or, during shutdown, only the rest of the current
+    /// item.
+    fn pass(&mut self, frame: &[u8], is_stopping: bool) -> usize {
+        let first = if is_stopping { 0 } else { frame.len().saturating_sub(self.needed) };
+        if first > 0 {
+            self.seen = 0;
+        }
+        for (index, byte) in frame.iter().enumerate().skip(first) {
             self.seen = if *byte == b'\n' { self.seen + 1 } else { 0 };
             if is_stopping && self.is_whole() {
-                return place + 1;
+                return index + 1;
             }
         }
-        piece.len()
+        frame.len()
     }
 }
 
@@ -76,15 +83,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stop_ends_an_answer_after_the_present_item_however_its_pieces_are_cut() {
+    fn shutdown_ends_a_response_after_the_current_item_however_its_frames_are_split() {
         for (needed, text, ends) in
             [(1, &b"ab\nc\nde\n"[..], [3, 5, 8]), (2, b"a\nb\n\n:\n\nc\nd\n\n", [5, 8, 13])]
         {
             for (stop, len) in (0..text.len()).flat_map(|stop| (1..6).map(move |len| (stop, len))) {
-                let (mut own, (before, after)) = (Ends { needed, seen: 2 }, text.split_at(stop));
-                let mut passed: usize = before.chunks(len).map(|piece| own.pass(piece, false)).sum();
-                for piece in after.chunks(len) {
-                    passed += if own.is_whole() { 0 } else { own.pass(piece, true) };
+                let mut boundary = Ends { needed, seen: 2 };
+                let (before, after) = text.split_at(stop);
+                let mut passed: usize = before.chunks(len).map(|frame| boundary.pass(frame, false)).sum();
+                for frame in after.chunks(len) {
+                    passed += if boundary.is_whole() { 0 } else { boundary.pass(frame, true) };
                 }
                 assert_eq!(
                     [0].into_iter().chain(ends).find(|end| *end >= stop),

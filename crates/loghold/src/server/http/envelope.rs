@@ -1,4 +1,5 @@
-//! `Sent`: the headers that belong to an event: those of a binary `CloudEvent`, and the kind and id of a webhook of GitHub. Pure.
+//! `EventHeaders`: the request headers that are stored with a record: the attributes of a binary `CloudEvent`, and the
+//! event type and delivery id of a GitHub webhook. No I/O.
 
 use chrono::DateTime;
 use hyper::header::{CONTENT_TYPE, HeaderMap};
@@ -7,12 +8,12 @@ use sealer::Envelope;
 
 const OF_GITHUB: [&str; 2] = ["x-github-event", "x-github-delivery"];
 
-/// The names and values, in the order of the request.
+/// Event header names and values, in request order.
 #[derive(Debug)]
 pub(super) struct Sent(Vec<(String, Vec<u8>)>);
 
 impl Sent {
-    /// Returns `None` for a request without such headers.
+    /// Extracts the event headers. Returns `None` if the request has none.
     pub(super) fn of(headers: &HeaderMap) -> Option<Sent> {
         if !headers.keys().any(|name| name.as_str().starts_with("ce-") || OF_GITHUB.contains(&name.as_str()))
         {
@@ -21,31 +22,36 @@ impl Sent {
         let is_cloud_event = headers.contains_key("ce-specversion");
         let kept = headers.iter().filter_map(|(name, value)| {
             let value = match name.as_str() {
-                of_event if of_event.starts_with("ce-") => percent_decode(value.as_bytes()).collect(),
-                // This is the event's attribute `datacontenttype`.
+                attribute if attribute.starts_with("ce-") => percent_decode(value.as_bytes()).collect(),
+                // In binary mode, `Content-Type` carries the `CloudEvent` attribute `datacontenttype`.
                 _ if name == CONTENT_TYPE && is_cloud_event => value.as_bytes().to_vec(),
-                other => OF_GITHUB.contains(&other).then(|| value.as_bytes().to_vec())?,
+                other if OF_GITHUB.contains(&other) => value.as_bytes().to_vec(),
+                _ => return None,
             };
             Some((name.to_string(), value))
         });
         Some(Sent(kept.collect()))
     }
 
-    /// Returns whether the body is the data of one event, whatever its type.
+    /// Returns whether the request is a binary-mode `CloudEvent`, whose whole body is the data of one event, whatever
+    /// its media type.
     pub(super) fn is_one_event(&self) -> bool {
         self.get("ce-specversion").is_some()
-            && !self.get("content-type").is_some_and(|kind| kind.starts_with(b"application/cloudevents"))
+            && !self
+                .get("content-type")
+                .is_some_and(|media_type| media_type.starts_with(b"application/cloudevents"))
     }
 
-    /// Returns whether the body is a form with the JSON in its field `payload`, which is GitHub's default.
+    /// Returns whether the request is a GitHub webhook in its default encoding: a form with the JSON in the field
+    /// `payload`.
     pub(super) fn is_form(&self, headers: &HeaderMap) -> bool {
         self.get(OF_GITHUB[0]).is_some()
-            && headers
-                .get(CONTENT_TYPE)
-                .is_some_and(|kind| kind.as_bytes().starts_with(b"application/x-www-form-urlencoded"))
+            && headers.get(CONTENT_TYPE).is_some_and(|media_type| {
+                media_type.as_bytes().starts_with(b"application/x-www-form-urlencoded")
+            })
     }
 
-    /// Returns the envelope that each record gets.
+    /// Returns the envelope (headers and producer timestamp) to store with each record.
     pub(super) fn envelope(&self) -> Envelope<'_> {
         let mut envelope = Envelope::default();
         envelope.headers = self.0.iter().map(|(name, value)| (name.as_bytes(), Some(&value[..]))).collect();
@@ -58,11 +64,12 @@ impl Sent {
     }
 
     fn get(&self, name: &str) -> Option<&[u8]> {
-        self.0.iter().find(|(own, _)| own == name).map(|(_, value)| &value[..])
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| &value[..])
     }
 }
 
-/// Returns the field `payload` of a form. `None` for any other body, such as JSON under curl's default type.
+/// Decodes the form field `payload`. Returns `None` for any other body, such as JSON that curl sent with its default
+/// form media type.
 pub(super) fn payload(form: &[u8]) -> Option<Vec<u8>> {
     let spaced: Vec<u8> =
         form.strip_prefix(b"payload=")?.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();

@@ -1,8 +1,8 @@
-//! `/v1/events`: a stream of what happens in the hold, as server-sent events.
+//! `/v1/events`: changes in the hold (the chunk cache), as server-sent events.
 //!
-//! Events are numbered, and the last ones are kept, so that a client that reconnects can continue where it
-//! stopped. A new client, or one that was away for too long, gets the whole state first. A client that reads
-//! too slowly gets `resync`, and should then request the state.
+//! Events are numbered, and the latest are kept in a replay buffer, so that a client can resume with `Last-Event-ID`. A
+//! new client, or one whose position has left the buffer, first gets a state snapshot. A client that reads too slowly
+//! gets `resync`, and should then request the state.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,31 +19,31 @@ use tokio::sync::watch;
 
 use crate::reports::path::PathReport;
 
-/// The longest silence on a stream. Then an empty event is sent, so that both ends notice a lost connection.
+/// Keep-alive interval. An idle event stream gets an SSE comment, so that both ends notice a lost connection.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Events that are kept for clients that reconnect, and for those that read slowly.
+/// Size of the replay buffer for clients that reconnect or read slowly.
 const KEPT_MAX: usize = 4096;
 
-/// All event streams.
+/// Broadcasts events to all `/v1/events` clients.
 #[derive(Debug)]
 pub(super) struct Events {
-    /// The time at which this run of the daemon began. It identifies the run, because the numbers start again
-    /// with each one.
+    /// The server's start time in Unix milliseconds. Part of each event id, because event numbers restart with the
+    /// process.
     pub(super) run: u64,
     past: watch::Sender<Past>,
-    /// The whole state. It is updated every second while somebody watches.
+    /// The latest `overview` event. Refreshed every second while there are subscribers.
     pub(super) overview: watch::Sender<Bytes>,
 }
 
 #[derive(Debug, Default)]
 struct Past {
-    /// The number of the last event.
+    /// The number of the newest event.
     last: u64,
     kept: VecDeque<Bytes>,
 }
 
-/// The position of an event: `<run>.<number>`.
+/// The id of a server-sent event: `<run>.<number>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     run: u64,
@@ -58,14 +58,16 @@ impl Place {
 }
 
 impl Events {
-    /// `run` must be different at each start.
+    /// `run` must differ between server starts.
     pub(super) fn new(run: u64) -> Arc<Events> {
         Arc::new(Events { run, past: watch::Sender::default(), overview: watch::Sender::default() })
     }
 
-    /// Passes the events of a hold on. If there was another hold before, clients are told to ask for the state.
+    /// Returns a task that publishes the events of a hold. If a reload has replaced an earlier hold, clients first get
+    /// `resync`.
     pub(super) fn follow(self: &Arc<Events>, hold: &Hold) -> impl Future<Output = ()> + use<> {
-        let (mut watch, events) = (hold.watch(), Arc::clone(self));
+        let mut watch = hold.watch();
+        let events = Arc::clone(self);
         if self.past.receiver_count() > 0 || self.past.borrow().last > 0 {
             self.tell("resync", &json!({ "missed": 0 }));
         }
@@ -78,16 +80,16 @@ impl Events {
     }
 
     fn tell(&self, name: &str, data: &impl Serialize) {
-        self.past.send_modify(|past| {
-            past.last += 1;
-            if past.kept.len() == KEPT_MAX {
-                past.kept.pop_front();
+        self.past.send_modify(|buffer| {
+            buffer.last += 1;
+            if buffer.kept.len() == KEPT_MAX {
+                buffer.kept.pop_front();
             }
-            past.kept.push_back(written(&format!("id: {}.{}\n", self.run, past.last), name, data));
+            buffer.kept.push_back(written(&format!("id: {}.{}\n", self.run, buffer.last), name, data));
         });
     }
 
-    /// Returns whether anybody watches the whole state.
+    /// Returns whether any client subscribes to overviews.
     pub(super) fn is_watched(&self) -> bool {
         self.overview.receiver_count() > 0
     }
@@ -96,33 +98,34 @@ impl Events {
         self.overview.send_replace(written("", "overview", overview));
     }
 
-    /// Returns a reader of the events after `after`. If some of those events are no longer kept, the whole
-    /// state comes first. `state` writes it after the line with its id.
-    pub(super) fn reader(&self, after: Option<Place>, state: impl FnOnce(&str) -> Bytes) -> Reader {
-        let past = self.past.subscribe();
-        let newest = past.borrow().last;
-        let is_kept = |after: &Place| after.run == self.run && past.borrow().behind(after.number).is_some();
-        let (last, state) = match after.filter(is_kept) {
-            Some(after) => (after.number, None),
-            // Events that happen in the meantime come after the state.
-            None => (newest, Some(state(&format!("id: {}.{newest}\n", self.run)))),
-        };
-        Reader { state, last, past }
+    /// Subscribes to the events that follow `after`. If some of them have left the replay buffer, the subscription
+    /// starts with a snapshot, which `snapshot` encodes given its `id:` line.
+    pub(super) fn reader(&self, after: Option<Place>, snapshot: impl FnOnce(&str) -> Bytes) -> Reader {
+        let buffer = self.past.subscribe();
+        let newest = buffer.borrow().last;
+        let can_resume =
+            |after: &Place| after.run == self.run && buffer.borrow().behind(after.number).is_some();
+        if let Some(after) = after.filter(can_resume) {
+            return Reader { state: None, last: after.number, past: buffer };
+        }
+        // Events that occur while the snapshot is built are sent after it, so none is lost.
+        let snapshot = snapshot(&format!("id: {}.{newest}\n", self.run));
+        Reader { state: Some(snapshot), last: newest, past: buffer }
     }
 }
 
 impl Past {
-    /// Returns the events after this number, if all of them are still kept.
+    /// Returns the events after `number`, or `None` if some of them are no longer buffered.
     fn behind(&self, number: u64) -> Option<impl Iterator<Item = &Bytes>> {
         let missed = usize::try_from(self.last.checked_sub(number)?).ok()?;
-        let known = self.kept.len().checked_sub(missed)?;
-        Some(self.kept.range(known..))
+        let start = self.kept.len().checked_sub(missed)?;
+        Some(self.kept.range(start..))
     }
 }
 
-/// One stream.
+/// One client's position in the event stream.
 pub(super) struct Reader {
-    /// Sent first.
+    /// The state snapshot to send before any event.
     state: Option<Bytes>,
     /// The number of the last event that was sent.
     last: u64,
@@ -136,31 +139,30 @@ impl Reader {
                 return Some(text);
             }
             tokio::select! {
-                happened = self.past.changed() => happened.ok()?,
+                changed = self.past.changed() => changed.ok()?,
                 () = tokio::time::sleep(SILENCE_MAX) => return Some(Bytes::from_static(b":\n\n")),
             }
         }
     }
 
-    /// Returns the next event if it has happened already.
+    /// Returns the next buffered event without waiting, or `resync` if the client has fallen out of the buffer.
     fn next_event(&mut self) -> Option<Bytes> {
-        let past = self.past.borrow_and_update();
-        let Some(mut behind) = past.behind(self.last) else {
-            let missed = past.last - self.last;
-            self.last = past.last;
+        let buffer = self.past.borrow_and_update();
+        let Some(mut pending) = buffer.behind(self.last) else {
+            let missed = buffer.last - self.last;
+            self.last = buffer.last;
             return Some(written("", "resync", &json!({ "missed": missed })));
         };
-        let text = behind.next()?.clone();
+        let text = pending.next()?.clone();
         self.last += 1;
         Some(text)
     }
 }
 
-/// Returns an event in the format of the stream. The JSON contains no line breaks, which would end the event
-/// early.
-pub(super) fn written(id: &str, name: &str, data: &impl Serialize) -> Bytes {
+/// Encodes a server-sent event. Compact JSON has no line breaks, which would end the event early.
+pub(super) fn written(id_line: &str, name: &str, data: &impl Serialize) -> Bytes {
     let data = serde_json::to_string(data).unwrap_or_default();
-    format!("{id}event: {name}\ndata: {data}\n\n").into()
+    format!("{id_line}event: {name}\ndata: {data}\n\n").into()
 }
 
 fn described(event: &Event) -> (&'static str, Value) {

@@ -1,4 +1,5 @@
-//! `Given`: the texts of a request's parameters, until they are read as the types of a route. Pure.
+//! `RawParams`: the query and path parameters of a request as strings, before they are deserialized into a handler's
+//! parameter type. No I/O.
 
 use data_manager::suggestion::nearest;
 use percent_encoding::percent_decode_str;
@@ -9,18 +10,18 @@ use url::form_urlencoded;
 
 use crate::server::http::reply::Problem;
 
-/// Each name stands once, with a text. One that may be repeated has an array of texts.
+/// Each name appears once. Its value is a string, or an array of strings for a repeatable parameter.
 #[derive(Debug, Default)]
 pub(super) struct Given(Vec<(String, Value)>);
 
 impl Given {
-    /// Divides a query. It may have the parameters of `schemas`, but for those that belong `in_path`.
+    /// Parses a query string. Accepts only the parameters in `schemas`, except for the path parameters in `in_path`.
     pub(super) fn of(query: &str, schemas: &Map<String, Value>, in_path: &[&str]) -> Result<Given, Problem> {
-        // Invalid bytes would be replaced below, and the value would be another one.
+        // `form_urlencoded` would silently replace invalid UTF-8, and so change the value.
         if query.contains('%') {
             percent_decode_str(query).decode_utf8().map_err(|_| not_utf8())?;
         }
-        // This is what `force=$FORCE` becomes if the variable is not set, and records would be lost by it.
+        // `force=$FORCE` with an unset shell variable becomes `force=`. Reading that as true could delete records.
         if let Some(name) = query
             .split('&')
             .filter_map(|pair| pair.strip_suffix('='))
@@ -28,34 +29,37 @@ impl Given {
         {
             return Err(Problem::invalid(format!("{name} has an empty value: it is true or false")));
         }
-        let mut given: Vec<(String, Value)> = Vec::new();
+        let mut params: Vec<(String, Value)> = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-            let Some(schema) = schemas.get(&*name).filter(|_| !in_path.contains(&&*name)) else {
-                let known = schemas.keys().map(String::as_str).filter(|name| !in_path.contains(name));
-                return Err(unknown(&name, &known.collect::<Vec<_>>()));
+            let schema = match schemas.get(&*name) {
+                Some(schema) if !in_path.contains(&&*name) => schema,
+                _ => {
+                    let allowed = schemas.keys().map(String::as_str).filter(|name| !in_path.contains(name));
+                    return Err(unknown(&name, &allowed.collect::<Vec<_>>()));
+                }
             };
-            match given.iter_mut().find(|(known, _)| *known == name) {
+            match params.iter_mut().find(|(key, _)| *key == name) {
                 Some((_, Value::Array(values))) => values.push(value.into()),
                 Some(_) => return Err(Problem::invalid(format!("{name} is given twice"))),
-                None if schema.get("items").is_some() => given.push((name.into(), json!([value]))),
-                None => given.push((name.into(), value.into())),
+                None if schema.get("items").is_some() => params.push((name.into(), json!([value]))),
+                None => params.push((name.into(), value.into())),
             }
         }
-        Ok(Given(given))
+        Ok(Given(params))
     }
 
-    /// Adds a parameter of the path.
+    /// Adds a path parameter.
     pub(super) fn add(&mut self, name: &str, text: &str) {
         self.0.push((name.to_owned(), text.into()));
     }
 
-    /// Reads the texts. `P` must not have flattened fields, because they are read last, and a fault in one of them
-    /// would be blamed on the last parameter.
+    /// Deserializes the parameters into `P`. `P` must not have flattened fields: serde reads those last, so their
+    /// errors would be attributed to the last parameter.
     pub(super) fn read<P: DeserializeOwned>(mut self) -> Result<P, Problem> {
-        let mut last = "";
+        let mut current_name = "";
         let pairs = self.0.iter_mut().map(|(name, value)| (name.as_str(), value.take()));
-        let read = P::deserialize(MapDeserializer::new(pairs.inspect(|(name, _)| last = name)));
-        read.map_err(|error| unreadable(last, &error))
+        let result = P::deserialize(MapDeserializer::new(pairs.inspect(|(name, _)| current_name = name)));
+        result.map_err(|error| unreadable(current_name, &error))
     }
 }
 
@@ -63,16 +67,16 @@ pub(super) fn not_utf8() -> Problem {
     Problem::invalid("the address is not UTF-8")
 }
 
-fn unknown(name: &str, known: &[&str]) -> Problem {
-    let meant = nearest(name, known).map(|meant| format!(": did you mean {meant}?"));
-    Problem::invalid(format!("there is no parameter {name:?} here{}", meant.unwrap_or_default()))
+fn unknown(name: &str, allowed: &[&str]) -> Problem {
+    let suggestion = nearest(name, allowed).map(|suggestion| format!(": did you mean {suggestion}?"));
+    Problem::invalid(format!("there is no parameter {name:?} here{}", suggestion.unwrap_or_default()))
 }
 
 fn unreadable(name: &str, error: &serde_json::Error) -> Problem {
-    let said = error.to_string();
-    Problem::invalid(match said.strip_prefix("missing field ") {
+    let message = error.to_string();
+    Problem::invalid(match message.strip_prefix("missing field ") {
         Some(missing) => format!("the parameter {} is missing", missing.trim_matches('`')),
-        None => format!("{name} is {said}"),
+        None => format!("{name} is {message}"),
     })
 }
 
@@ -99,13 +103,13 @@ mod tests {
     }
 
     #[test]
-    fn repeated_values_keep_their_order_and_a_text_stays_a_text() {
+    fn repeated_values_keep_their_order_and_a_string_stays_a_string() {
         assert_eq!(read("block=9&rows=1&name=007&block=2"), Ok((1, vec![9, 2], Some("007".to_owned()))));
     }
 
     #[test]
-    fn a_refusal_names_the_parameter_wherever_it_stands() {
-        for (query, beginning) in [
+    fn a_rejection_names_the_parameter_at_any_position() {
+        for (query, prefix) in [
             ("rows=x&name=a&block=1", "rows is \"x\""),
             ("name=a&rows=x&block=1", "rows is \"x\""),
             ("block=1&rows=1&block=y&name=a", "block is \"y\""),
@@ -114,8 +118,8 @@ mod tests {
             ("rows=1&id=2", "there is no parameter \"id\""),
             ("rows=1&name=%ff", "the address is not UTF-8"),
         ] {
-            let said = read(query).unwrap_err();
-            assert!(said.starts_with(beginning), "{query}: {said}");
+            let message = read(query).unwrap_err();
+            assert!(message.starts_with(prefix), "{query}: {message}");
         }
     }
 }

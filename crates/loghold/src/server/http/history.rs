@@ -1,4 +1,4 @@
-//! `/v1/history`: counters of the last hour, and a forecast of when a disk will be full. Pure.
+//! `/v1/history`: counters sampled over the last hour, and a forecast of when a disk will be full. No I/O.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,11 +6,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// The time between two samples, and how many samples are kept.
+/// Sampling interval.
 pub(super) const EVERY: Duration = Duration::from_secs(10);
+/// Number of samples kept: one hour.
 const SAMPLES_MAX: usize = 360;
 
-/// The forecast needs samples over at least this time.
+/// Minimum time span of the samples for a forecast.
 const FORECAST_MS_MIN: u64 = 5 * 60 * 1000;
 
 /// Counters at one moment. Only the free bytes can decrease.
@@ -41,13 +42,14 @@ impl History {
         self.samples.push_back(sample);
     }
 
-    /// Returns after how many milliseconds the disk will have only `floor` free bytes, if it continues to
-    /// fill as during these samples. Returns `None` if it does not fill, or if the samples cover too little
-    /// time.
+    /// Extrapolates linearly in how many milliseconds a disk will be down to `floor` free bytes. Returns `None` if the
+    /// disk is not filling, or if the samples span too little time.
     pub(super) fn full_in_ms(&self, disk: usize, floor: u64) -> Option<u64> {
-        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let first = self.samples.front()?;
+        let last = self.samples.back()?;
         let time_ms = last.unix_ms.checked_sub(first.unix_ms).filter(|time| *time >= FORECAST_MS_MIN)?;
-        let (before, now) = (first.free_bytes.get(disk)?, last.free_bytes.get(disk)?);
+        let before = first.free_bytes.get(disk)?;
+        let now = last.free_bytes.get(disk)?;
         let used = before.checked_sub(*now).filter(|used| *used > 0)?;
         let left = u128::from(now.saturating_sub(floor)) * u128::from(time_ms) / u128::from(used);
         u64::try_from(left).ok()
@@ -61,9 +63,13 @@ mod tests {
     fn history(free: &[u64]) -> History {
         let mut history = History::default();
         for (minute, free) in (0..).zip(free) {
-            let (fetched_bytes, local_bytes, source_bytes) = (0, 0, 0);
-            let (unix_ms, free_bytes) = (minute * 60_000, vec![*free]);
-            history.add(Sample { unix_ms, fetched_bytes, local_bytes, source_bytes, free_bytes });
+            history.add(Sample {
+                unix_ms: minute * 60_000,
+                fetched_bytes: 0,
+                local_bytes: 0,
+                source_bytes: 0,
+                free_bytes: vec![*free],
+            });
         }
         history
     }

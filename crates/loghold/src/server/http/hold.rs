@@ -1,4 +1,5 @@
-//! Answers the calls that concern the hold, and what belongs to it. The fields of the JSON are an interface.
+//! Handlers for the hold (the local chunk cache): chunks, files, leases, assignments and download limits. The JSON
+//! field names are a stable API.
 
 use std::time::Duration;
 
@@ -38,12 +39,14 @@ use crate::server::http::reply::{Created, Json, Problem};
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
-/// The most files in one answer.
+/// Limit of files in one response.
 const FILES_MAX: usize = 100_000;
 
-/// By default: the rows of a page, the parts of a dataset's blocks, and how long a lease lasts.
+/// Default page size of `/v1/chunks`.
 const ROWS: u32 = 1000;
+/// Default number of intervals of `/v1/coverage`.
 const PARTS: u32 = 1024;
+/// Default duration of a lease.
 const LIFETIME: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -221,14 +224,15 @@ pub(super) struct Limiting {
     keep_free: Option<Size>,
 }
 
-/// Runs the operation of a command.
+/// Runs the same operation as the corresponding CLI command, without progress output.
 fn ask<O: Operation>(call: &Call, operation: &O) -> Outcome<O::Report> {
     operation.run(&call.api.daemon.work(Notes::none(), Until::default()), &mut |_| Ok(()))
 }
 
 pub(super) fn fleet(call: &Call, _: Nothing) -> Result<Json<FleetReport>, Problem> {
     let detail = "this worker is in no fleet: `loghold serve --fleet URL` joins one";
-    Ok(Json(report(call.now.worker.fleet.as_ref().ok_or_else(|| Problem::new("no_fleet", detail))?)?))
+    let fleet = call.now.worker.fleet.as_ref().ok_or_else(|| Problem::new("no_fleet", detail))?;
+    Ok(Json(report(fleet)?))
 }
 
 pub(super) fn datasets(call: &Call, _: Nothing) -> Result<Json<Datasets>, Problem> {
@@ -241,21 +245,23 @@ pub(super) fn coverage(
     Covering { dataset, blocks, parts }: Covering,
 ) -> Result<Json<Coverage>, Problem> {
     let hold = &call.now.worker.hold;
-    let here = hold.coverage(dataset.0.id);
+    let readable = hold.coverage(dataset.0.id);
     let mut unready = hold.statuses_unready();
     unready.retain(|status| status.dataset_id == dataset.0.id);
     let missing = coverage::missing(&unready);
-    let (whole, parts) = (coverage::whole(&here, &missing), parts.map_or(PARTS, |parts| parts.0));
-    let runs =
-        coverage::runs(&here, &missing, blocks.as_ref().map_or(&whole, |blocks| &blocks.0), parts as usize);
-    Ok(Json(Coverage { blocks: BlocksReport::from(&whole), runs }))
+    let extent = coverage::whole(&readable, &missing);
+    let parts = parts.map_or(PARTS, |parts| parts.0);
+    let requested = blocks.as_ref().map_or(&extent, |blocks| &blocks.0);
+    let runs = coverage::runs(&readable, &missing, requested, parts as usize);
+    Ok(Json(Coverage { blocks: BlocksReport::from(&extent), runs }))
 }
 
 pub(super) fn chunks(
     call: &Call,
     Paging { dataset, state, after, limit }: Paging,
 ) -> Result<Json<Chunks>, Problem> {
-    let (hold, rows) = (&call.now.worker.hold, limit.map_or(ROWS, |rows| rows.0) as usize);
+    let hold = &call.now.worker.hold;
+    let rows = limit.map_or(ROWS, |rows| rows.0) as usize;
     let states: Vec<_> = state.into_iter().map(|state| state.0).collect();
     let mut statuses = hold.statuses();
     statuses.extend(hold.partial_chunks());
@@ -265,8 +271,11 @@ pub(super) fn chunks(
             && after.as_ref().is_none_or(|after| order(status) > after.0)
     });
     statuses.sort_by_key(order);
-    let last = statuses.get(rows.saturating_sub(1)).filter(|_| statuses.len() > rows);
-    let next = last.map(|last| show_place(&order(last)));
+    let next = if statuses.len() > rows {
+        statuses.get(rows.saturating_sub(1)).map(|last| show_place(&order(last)))
+    } else {
+        None
+    };
     Ok(Json(Chunks { chunks: statuses.iter().take(rows).map(ChunkReport::new).collect(), next }))
 }
 
@@ -274,10 +283,11 @@ pub(super) fn chunk(call: &Call, OneChunk { id }: OneChunk) -> Result<Json<Chunk
     Ok(Json(ChunkReport::new(&chunk_of(&call.now.worker.hold, &id.0)?)))
 }
 
-/// Looks in memory first. Only chunks that are not found there need the disks.
+/// Finds the chunk that contains a block. Tries the in-memory index first, and uses a blocking thread for disk access
+/// only on a miss.
 #[expect(
     clippy::manual_async_fn,
-    reason = "its future would keep the headers, and hyper would need a new buffer"
+    reason = "an async fn would keep the headers alive, and hyper would need a new buffer"
 )]
 pub(super) fn find(
     Call { now, .. }: Call,
@@ -292,28 +302,26 @@ pub(super) fn find(
 }
 
 pub(super) fn why(call: &Call, Asking { dataset, block }: Asking) -> Result<Json<Chunks>, Problem> {
-    Ok(Json(Chunks {
-        chunks: ask(call, &WhyArguments { subject: dataset, block: Some(block.0) })?,
-        next: None,
-    }))
+    let chunks = ask(call, &WhyArguments { subject: dataset, block: Some(block.0) })?;
+    Ok(Json(Chunks { chunks, next: None }))
 }
 
-pub(super) fn files(call: &Call, selecting: Selecting) -> Result<Json<Files>, Problem> {
-    let found = find_files(&call.now.worker.hold, &selecting)?;
-    Ok(Json(Files { gaps: found.gaps.iter().map(BlocksReport::from).collect(), files: found.files }))
+pub(super) fn files(call: &Call, params: Selecting) -> Result<Json<Files>, Problem> {
+    let selection = find_files(&call.now.worker.hold, &params)?;
+    Ok(Json(Files { gaps: selection.gaps.iter().map(BlocksReport::from).collect(), files: selection.files }))
 }
 
-/// Returns the files of the requested blocks, and pins their chunks. Checks these chunks on the disks first,
+/// Returns the files of the requested blocks, and pins their chunks against removal. Checks the chunks on disk first,
 /// as `loghold files` does.
 fn find_files(hold: &Hold, Selecting { dataset, blocks, table }: &Selecting) -> Result<Selection, Problem> {
     let blocks = blocks.as_ref().map(|blocks| &blocks.0);
     look(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(Failure::from)?;
-    let found = Selection::find(hold, Question { dataset: &dataset.0, blocks, tables: table })?;
-    let count = found.files.len();
+    let selection = Selection::find(hold, Question { dataset: &dataset.0, blocks, tables: table })?;
+    let count = selection.files.len();
     if count > FILES_MAX {
         return Err(Problem::invalid(format!("these are {count} files: ask for {FILES_MAX} at the most")));
     }
-    Ok(found)
+    Ok(selection)
 }
 
 pub(super) fn leases(call: &Call, _: Nothing) -> Result<Json<Leases>, Problem> {
@@ -324,26 +332,22 @@ pub(super) fn lease(
     call: &Call,
     Leasing { dataset, blocks, table, name, owner, lifetime }: Leasing,
 ) -> Result<Created<Leased>, Problem> {
-    let (hold, selecting) = (&call.now.worker.hold, Selecting { dataset, blocks, table });
-    let mut found = find_files(hold, &selecting)?;
-    found.expect_no_gaps(&selecting.dataset.0)?;
-    let (name, owner) =
-        (name.unwrap_or_else(|| made_up_name("http")), owner_text(&owner.unwrap_or_default()));
-    found.lease(hold, (&name, &owner), lifetime.map_or(LIFETIME, |time| time.0))?;
-    Ok(Created(Leased { lease: LeaseReport::new(&lease_named(hold, &name)?), files: found.files }))
+    let hold = &call.now.worker.hold;
+    let params = Selecting { dataset, blocks, table };
+    let mut selection = find_files(hold, &params)?;
+    selection.expect_no_gaps(&params.dataset.0)?;
+    let name = name.unwrap_or_else(|| made_up_name("http"));
+    let owner = owner_text(&owner.unwrap_or_default());
+    selection.lease(hold, (&name, &owner), lifetime.map_or(LIFETIME, |time| time.0))?;
+    Ok(Created(Leased { lease: LeaseReport::new(&lease_named(hold, &name)?), files: selection.files }))
 }
 
 pub(super) fn renew(
     call: &Call,
     Renewing { name, lifetime }: Renewing,
 ) -> Result<Json<LeaseReport>, Problem> {
-    only_lease(
-        call,
-        &LeaseCommand::Renew(LeaseRenewArguments {
-            name,
-            lifetime: lifetime.map_or(LIFETIME, |time| time.0),
-        }),
-    )
+    let lifetime = lifetime.map_or(LIFETIME, |time| time.0);
+    only_lease(call, &LeaseCommand::Renew(LeaseRenewArguments { name, lifetime }))
 }
 
 pub(super) fn end_lease(call: &Call, OneLease { name }: OneLease) -> Result<Json<LeaseReport>, Problem> {
@@ -358,33 +362,38 @@ pub(super) fn assignment(call: &Call, _: Nothing) -> Result<Json<Assigned>, Prob
     Ok(Json(Assigned::of(&call.now.worker.hold)))
 }
 
-/// Makes the wanted set exactly what the descriptors name.
+/// Replaces the set of wanted chunks with exactly those that the descriptors in the body name.
 pub(super) async fn assign(
     Call { api, now, headers, body, .. }: Call,
     Assigning { name }: Assigning,
 ) -> Result<Json<Assigned>, Problem> {
     expect_plain_body(&headers)?;
-    let (body, share) = body::read(&api.bodies, &headers, body, INPUT_BYTES_MAX).await?;
+    let (body, reservation) = body::read(&api.bodies, &headers, body, INPUT_BYTES_MAX).await?;
     if body.trim_ascii().is_empty() {
         return Err(Problem::invalid(
             "the request has no descriptors: `[]` wants nothing, and removes all chunks",
         ));
     }
     blocking(move || {
-        let (Worker { hold, wishes, .. }, _share) = (&*now.worker, share);
+        let Worker { hold, wishes, .. } = &*now.worker;
+        let _reservation = reservation;
         let descriptors = parse_descriptors(&as_utf8(body.into())).map_err(Problem::invalid)?;
         if !now.chosen.settings.allows_files() {
             expect_no_files(&descriptors)?;
         }
-        for each in &descriptors {
-            hold.note_dataset(each.dataset.text());
+        for descriptor in &descriptors {
+            hold.note_dataset(descriptor.dataset.text());
         }
-        let chunks = descriptors.iter().map(|each| (each.chunk(), Priority(each.priority))).collect();
+        let chunks = descriptors
+            .iter()
+            .map(|descriptor| (descriptor.chunk(), Priority(descriptor.priority)))
+            .collect();
         hold.apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
             .map_err(Failure::from)?;
-        // Notes are needed only for chunks that are still to come. The notes of earlier assignments go too.
-        let noted = wishes.add(&descriptors).and_then(|()| wishes.settle(hold));
-        noted.map_err(|error| Failure::io("noting what is asked for", &error))?;
+        // Persist the descriptors of chunks that are still to be downloaded, and prune those of earlier assignments.
+        let io_error = |error| Failure::io("noting what is asked for", &error);
+        wishes.add(&descriptors).map_err(io_error)?;
+        wishes.settle(hold).map_err(io_error)?;
         Ok(Json(Assigned::of(hold)))
     })
     .await
@@ -411,7 +420,8 @@ pub(super) fn set_limits(
     call: &Call,
     Limiting { limit_rate, connections, keep_free }: Limiting,
 ) -> Result<Json<LimitsReport>, Problem> {
-    let (hold, connections) = (&call.now.worker.hold, connections.map(|count| count.0));
+    let hold = &call.now.worker.hold;
+    let connections = connections.map(|count| count.0);
     let before = hold.limits();
     let changed = Limits {
         bytes_per_second_max: limit_rate.map_or(before.bytes_per_second_max, |rate| rate.0),

@@ -1,4 +1,5 @@
-//! Turns the body of an append into records: unpacks it and divides it, within the memory for bodies.
+//! Decompresses the body of an append and splits it into records. All memory is reserved from the body pool first,
+//! which applies backpressure.
 
 use std::borrow::Cow;
 
@@ -15,37 +16,38 @@ use crate::server::http::call::blocking;
 use crate::server::http::headers::{packing, single};
 use crate::server::http::reply::Problem;
 
-/// By how much a body is expected to grow when it is unpacked, and by how much each further try allows more.
+/// The expected compression ratio, and the factor by which each retry raises the output limit.
 const GROWTH: usize = 8;
 
-/// The most memory for what a body is turned into. Its records may repeat what it has only once.
+/// Size limit of a converted body. Conversion can inflate a body, because every record may repeat data that the body
+/// has only once.
 pub(super) const CONVERTED_BYTES_MAX: usize = 64 << 20;
 
-/// Reads the body of an append to a stream, in any form that [`intake`] knows.
+/// Reads the body of an append to a named stream, in any format that [`intake`] supports.
 pub(super) async fn records(
     api: &Api,
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
 ) -> Result<(Form, Bytes, Share), Problem> {
-    // Clients empty this header to keep their library from choosing a type.
+    // Clients send an empty `Content-Type` to keep their HTTP library from adding a default.
     let is_untyped = headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty);
-    let kind = if is_untyped { None } else { single(headers, CONTENT_TYPE.as_str())? };
-    let media = Media::parse(kind.unwrap_or_default())?;
-    let (body, mut share) = unpacked(api, headers, body, bytes_max).await?;
+    let content_type = if is_untyped { None } else { single(headers, CONTENT_TYPE.as_str())? };
+    let media = Media::parse(content_type.unwrap_or_default())?;
+    let (body, mut reservation) = unpacked(api, headers, body, bytes_max).await?;
     let declared = match media {
-        Media::Whole => return Ok((Form::Whole, body, share)),
-        Media::Frames => return Ok((Form::Frames, body, share)),
+        Media::Whole => return Ok((Form::Whole, body, reservation)),
+        Media::Frames => return Ok((Form::Frames, body, reservation)),
         Media::Text(declared) => declared,
     };
-    // JSON and lines do not grow, so the first try is the only one for them.
+    // JSON and plain lines do not grow when they are split, so they need no retry.
     let expected = if Packing::of(&body).is_some() { GROWTH * body.len() } else { body.len() };
-    let divide = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {
+    let split = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {
         Cow::Borrowed(_) => Ok(body.clone()),
         Cow::Owned(lines) => Ok(lines.into()),
     };
-    match convert(api, &mut share, body, expected..bytes_max, divide).await {
-        Ok(lines) => Ok((Form::Lines, lines, share)),
+    match convert(api, &mut reservation, body, expected..bytes_max, split).await {
+        Ok(lines) => Ok((Form::Lines, lines, reservation)),
         Err(problem) if problem.code == "invalid" => Err(problem.hint(
             "nothing was appended; for a body that is no JSON, send the Content-Type text/csv, text/x-log (a record \
              on each line) or application/octet-stream (one record)",
@@ -54,67 +56,74 @@ pub(super) async fn records(
     }
 }
 
-/// Returns the elements of the batches that some records wrap.
+/// Unnests batches: returns one record for each element of the array at the path `each`.
 pub(super) async fn elements(
     api: &Api,
-    (form, body, share): (Form, Bytes, &mut Share),
+    form: Form,
+    body: Bytes,
+    reservation: &mut Share,
     each: Each,
 ) -> Result<Bytes, Problem> {
     if form != Form::Lines {
         return Err(Problem::invalid("each needs a body of JSON, and this one has another Content-Type"));
     }
     let sizes = 2 * body.len()..CONVERTED_BYTES_MAX;
-    convert(api, share, body, sizes, move |lines: &Bytes, limit| {
+    convert(api, reservation, body, sizes, move |lines: &Bytes, limit| {
         intake::elements(lines, &each, limit).map(Bytes::from)
     })
     .await
 }
 
-/// Reads a body, and undoes its `Content-Encoding`. `bytes_max` holds before and after that.
+/// Reads a body, and decompresses it according to `Content-Encoding`. `bytes_max` limits both the compressed and the
+/// decompressed size.
 pub(super) async fn unpacked(
     api: &Api,
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
 ) -> Result<(Bytes, Share), Problem> {
-    let packing = packing(headers)?;
-    let (body, mut share) = body::read(&api.bodies, headers, body, bytes_max).await?;
-    let Some(packing) = packing else { return Ok((body, share)) };
-    let plain = Box::pin(unpack(api, &mut share, (body, packing), bytes_max)).await?;
-    Ok((plain, share))
+    let compression = packing(headers)?;
+    let (body, mut reservation) = body::read(&api.bodies, headers, body, bytes_max).await?;
+    let Some(compression) = compression else { return Ok((body, reservation)) };
+    let plain = Box::pin(unpack(api, &mut reservation, body, compression, bytes_max)).await?;
+    Ok((plain, reservation))
 }
 
 pub(super) async fn unpack(
     api: &Api,
-    share: &mut Share,
-    (body, packing): (Bytes, Packing),
+    reservation: &mut Share,
+    body: Bytes,
+    compression: Packing,
     bytes_max: usize,
 ) -> Result<Bytes, Problem> {
     let sizes = GROWTH * body.len()..bytes_max;
-    convert(api, share, body, sizes, move |body: &Bytes, limit| packing.unpack(body, limit).map(Bytes::from))
-        .await
+    convert(api, reservation, body, sizes, move |body: &Bytes, limit| {
+        compression.unpack(body, limit).map(Bytes::from)
+    })
+    .await
 }
 
-/// Converts a body whose result has an unknown size, from the expected one to the most that is allowed.
+/// Runs a conversion whose output size is unknown. `sizes` ranges from the expected size to the limit.
 ///
-/// The memory for each try is taken from the budget first. A try that outgrows it is repeated with more, so no
-/// thread waits for memory, and a small request never takes the share of a large one.
+/// Each attempt reserves its memory first. An attempt that exceeds its reservation is retried with a larger one. So no
+/// blocking thread waits for memory, and a small request never reserves as much as a large one.
 pub(super) async fn convert<T: Send + 'static>(
     api: &Api,
-    share: &mut Share,
+    reservation: &mut Share,
     body: Bytes,
     sizes: std::ops::Range<usize>,
     work: impl Fn(&Bytes, usize) -> Result<T, Error> + Clone + Send + 'static,
 ) -> Result<T, Problem> {
     let mut limit = sizes.start.max(1).min(sizes.end);
     loop {
-        // A compressed body is in memory both unpacked and divided.
+        // A compressed body needs two output buffers: the decompressed bytes, and the split records.
         let copies = if Packing::of(&body).is_some() { 2 } else { 1 };
-        api.bodies.grow(share, body.len() + copies * limit).await?;
+        api.bodies.grow(reservation, body.len() + copies * limit).await?;
         let result = if limit.max(body.len()) <= SMALL_BYTES_MAX {
             work(&body, limit)
         } else {
-            let (body, work) = (body.clone(), work.clone());
+            let body = body.clone();
+            let work = work.clone();
             blocking(move || Ok(work(&body, limit))).await?
         };
         match result {

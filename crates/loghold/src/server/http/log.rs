@@ -1,4 +1,5 @@
-//! `/v1/log`: translates requests into calls of a stream, for programs that do not use the library.
+//! Handlers that read, append to, trim and truncate a log, and manage its consumers. They serve both the single log at
+//! `/v1/log` and named streams.
 
 use std::sync::Arc;
 
@@ -35,10 +36,10 @@ use crate::server::http::parameters::{
 use crate::server::http::reply::{Created, EVENTS, Json, LINES, Problem, break_off, streamed};
 use crate::server::rights::{Rights, Scope};
 
-/// The default number of records in an answer that does not follow the log.
+/// Default record limit of a read without `follow`.
 const RECORDS: u64 = 1000;
 
-/// The memory that a record takes besides its bytes, until it is written.
+/// Per-record memory overhead until the record is written.
 const RECORD_OVERHEAD: usize = 64;
 
 /// The state of the log. Its fields are stable.
@@ -158,74 +159,84 @@ pub(super) fn state(call: &Call, _: Nothing) -> Result<Json<LogReport>, Problem>
     report(&stream_of(call)?)
 }
 
-pub(super) async fn read(call: Call, reading: Reading) -> Result<Response<Body>, Problem> {
-    let start = match (reading.from, reading.start) {
+pub(super) async fn read(call: Call, params: Reading) -> Result<Response<Body>, Problem> {
+    let start = match (params.from, params.start) {
         (Some(_), Some(_)) => return Err(Problem::contradiction("from", "start")),
         (Some(Record(from)), None) => Start::Record(from),
         (None, start) => start.map_or(Start::First, |start| start.0),
     };
     let read = Read {
         after: parsed(&call.headers, LAST_EVENT_ID, RecordRef::parse)?,
-        consumer: reading.consumer,
+        consumer: params.consumer,
         start,
     };
-    let follows = is_on(reading.follow.as_ref());
-    let wanted = Wanted {
-        types: reading.types.iter().map(|kind| kind.0).collect(),
-        records_max: reading.limit.map_or(if follows { u64::MAX } else { RECORDS }, |limit| limit.0),
+    let follows = is_on(params.follow.as_ref());
+    let options = Wanted {
+        types: params.types.iter().map(|type_no| type_no.0).collect(),
+        records_max: params.limit.map_or(if follows { u64::MAX } else { RECORDS }, |limit| limit.0),
         follows,
         as_events: accepts(&call.headers, EVENTS),
     };
-    let (stream, daemon) = (stream_of(&call)?, &call.api.daemon);
-    let place = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
-    // A new consumer keeps the log from being trimmed, which a request that only looks must not do.
-    if let Some(name) = read.consumer.clone().filter(|_| call.method == Method::GET) {
+    let stream = stream_of(&call)?;
+    let server = &call.api.daemon;
+    let permit = if follows { call.api.followers.take() } else { call.api.readers.take() }?;
+    // A new consumer holds back log retention, so a `HEAD` request must not create one.
+    if call.method == Method::GET
+        && let Some(name) = read.consumer.clone()
+    {
         ensure_not_of_others(call.api.streams(), &call.sender.rights, &name).await?;
-        // One that exists changes nothing, so it can also read at a daemon that was overtaken.
-        let (own, own_name) = (stream.clone(), name.clone());
-        let is_known = blocking(move || Ok(own.reader()?.consumer_status(&own_name)?.is_some())).await?;
-        if !is_known && daemon.streams.change(To::Stream(&stream), Join(name.clone(), start)).await? {
+        // An existing consumer bypasses the write path, so that it can still read from a fenced server.
+        let exists = {
+            let stream = stream.clone();
+            let name = name.clone();
+            blocking(move || Ok(stream.reader()?.consumer_status(&name)?.is_some())).await?
+        };
+        if !exists && server.streams.change(To::Stream(&stream), Join(name.clone(), start)).await? {
             say_joined(&call, &stream, &name);
         }
     }
-    let (kind, running) = (if wanted.as_events { EVENTS } else { LINES }, daemon.running());
+    let media_type = if options.as_events { EVENTS } else { LINES };
+    let running = server.running();
     let (sender, receiver) = mpsc::channel(RUNS_BEHIND_MAX);
     let is_named = call.stream.is_some();
-    let begun = blocking(move || {
-        let begun = stream.read(&read)?;
-        // It fails here with a status, rather than in the middle of the response.
+    let opened = blocking(move || {
+        let (follow, rollback) = stream.read(&read)?;
+        // If the erased records cannot be determined, fail now with an error status rather than in mid-response.
         stream.erased_records()?;
-        Ok((begun, is_named.then(|| stream.reader()).transpose()?, stream))
+        let named_log = if is_named { Some(stream.reader()?) } else { None };
+        Ok((follow, rollback, named_log, stream))
     });
-    let ((follow, rollback), named, stream) = begun.await?;
-    let memory = daemon.budget.answers.clone();
+    let (follow, rollback, named_log, stream) = opened.await?;
+    let pool = server.budget.answers.clone();
     let sending = tokio::task::spawn_blocking(move || {
-        let _place = place;
-        RecordStream::new(stream, follow, named, wanted, (sender, memory)).send(rollback.as_ref(), &running)
+        let _permit = permit;
+        RecordStream::new(stream, follow, named_log, options, sender, pool).send(rollback.as_ref(), &running)
     });
-    // The answer to a follower claims no end, and it asks again.
+    // An incomplete read aborts the connection, so that it cannot look complete. A followed read just ends: it never
+    // implies completeness, and its client reconnects.
     let end = once(async move {
         if follows || sending.await.unwrap_or(false) { None } else { Some(Err(break_off().await)) }
     });
-    let runs = unfold(receiver, |mut runs| async { Some((runs.recv().await?, runs)) });
-    let body = Body::from_stream(runs.map(Ok).chain(end.filter_map(std::future::ready)));
-    Ok(if follows { endless(kind, body) } else { streamed(kind, body) })
+    let batches = unfold(receiver, |mut receiver| async { Some((receiver.recv().await?, receiver)) });
+    let body = Body::from_stream(batches.map(Ok).chain(end.filter_map(std::future::ready)));
+    Ok(if follows { endless(media_type, body) } else { streamed(media_type, body) })
 }
 
-/// The position of a Kafka group is a consumer, so these routes could capture a group too.
+/// Authorization for Kafka consumer groups. A group's offsets are stored as log consumers, so without this check a
+/// token could use the HTTP routes to hijack a group that belongs to streams it cannot read.
 async fn ensure_not_of_others(
     streams: &Streams,
-    rights: &Arc<Rights>,
+    permissions: &Arc<Rights>,
     consumer: &str,
 ) -> Result<(), Problem> {
     if !streams::is_of_group(consumer) {
         return Ok(());
     }
     let streams = streams.clone();
-    let rights = Arc::clone(rights);
+    let permissions = Arc::clone(permissions);
     let consumer = consumer.to_owned();
     blocking(move || {
-        if rights.is_group_of_others(&streams, &consumer) {
+        if permissions.is_group_of_others(&streams, &consumer) {
             return Err(Problem::new(
                 "no_scope",
                 format!(
@@ -239,24 +250,28 @@ async fn ensure_not_of_others(
 }
 
 fn say_joined(call: &Call, stream: &Stream, consumer: &str) {
-    let said = format!(
+    let message = format!(
         "{} has the new consumer {consumer}, and keeps its records for it, asked by {}",
         stream.home().called(),
         call.sender
     );
-    call.api.daemon.notes().say(&said);
+    call.api.daemon.notes().say(&message);
 }
 
-pub(super) async fn append(call: Call, appending: Appending) -> Result<Created<Appended>, Problem> {
-    let (stream, Call { api, headers, body, client, .. }) = (stream_of(&call), call);
-    let (form, key, stream) =
-        (form_of(&headers)?, single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned), stream?);
-    let (body, mut share) = unpacked(&api, &headers, body, bytes_max(client)).await?;
-    let append = appending.of(&api, (form, body, &mut share), key).await?;
+pub(super) async fn append(call: Call, params: Appending) -> Result<Created<Appended>, Problem> {
+    let stream = stream_of(&call);
+    let Call { api, headers, body, client, .. } = call;
+    let form = form_of(&headers)?;
+    let key = single(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
+    // Invalid headers are reported before a missing log.
+    let stream = stream?;
+    let (body, mut reservation) = unpacked(&api, &headers, body, bytes_max(client)).await?;
+    let append = params.of(&api, form, body, &mut reservation, key).await?;
     Ok(Created(api.streams().change(To::Stream(&stream), append).await?.into()))
 }
 
-/// Returns the size of the largest body. Clients at the network address may send less, because it is kept in memory.
+/// Returns the size limit of a request body. Bodies are buffered in memory, so network clients get a lower limit than
+/// the Unix socket.
 pub(super) fn bytes_max(client: Client) -> usize {
     match client {
         Client::OwnUser => 2 * RECORD_BYTES_MAX as usize,
@@ -265,22 +280,25 @@ pub(super) fn bytes_max(client: Client) -> usize {
 }
 
 impl Appending {
-    /// Returns the append of a body, once its share has the memory that the records take until they are written.
+    /// Builds the append, and grows `reservation` to cover the records until they are written. Waits under
+    /// backpressure.
     pub(super) async fn of(
         self,
         api: &Api,
-        (form, body, share): (Form, Bytes, &mut Share),
+        form: Form,
+        body: Bytes,
+        reservation: &mut Share,
         key: Option<String>,
     ) -> Result<Append, Problem> {
-        let append = self.without_memory((form, body), key);
-        api.bodies.grow(share, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
+        let append = self.without_memory(form, body, key);
+        api.bodies.grow(reservation, 2 * append.body.len() + RECORD_OVERHEAD * append.count()?).await?;
         Ok(append)
     }
 
-    /// Returns the append of a body whose caller has that memory already.
-    pub(super) fn without_memory(self, (form, body): (Form, Bytes), key: Option<String>) -> Append {
+    /// Builds the append for a caller that has already reserved its memory.
+    pub(super) fn without_memory(self, form: Form, body: Bytes, key: Option<String>) -> Append {
         Append {
-            type_no: self.type_no.map_or(0, |kind| kind.0),
+            type_no: self.type_no.map_or(0, |type_no| type_no.0),
             level: self.durability.map(|level| level.0).unwrap_or_default().into(),
             behind: self.behind.map(|behind| behind.0),
             form,
@@ -298,11 +316,11 @@ pub(super) async fn commit(
 ) -> Result<Json<LogReport>, Problem> {
     let stream = stream_of(&call)?;
     ensure_not_of_others(call.api.streams(), &call.sender.rights, &name).await?;
-    let scope = call.expect(Scope::Administer);
-    let commit = Commit { consumer: name.clone(), position: position.0, may_administer: scope.is_ok() };
+    let admin_check = call.expect(Scope::Administer);
+    let commit = Commit { consumer: name.clone(), position: position.0, may_administer: admin_check.is_ok() };
     let Committed { is_new, state } =
-        match (call.api.streams().change(To::Stream(&stream), commit).await, scope) {
-            (Err(streams::Error::OwnConsumer(_)), Err(refusal)) => return Err(refusal),
+        match (call.api.streams().change(To::Stream(&stream), commit).await, admin_check) {
+            (Err(streams::Error::OwnConsumer(_)), Err(rejection)) => return Err(rejection),
             (committed, _) => committed?,
         };
     if is_new {
@@ -319,27 +337,29 @@ pub(super) async fn leave(call: Call, Leaving { name }: Leaving) -> Result<Json<
 
 pub(super) async fn keep(call: Call, Keeping { keep }: Keeping) -> Result<Json<LogReport>, Problem> {
     let keep: Vec<Keep> = keep.into_iter().map(|rule| rule.0).collect();
-    if let Some(bound) = keep.iter().find(|rule| !rule.is_all()).filter(|_| keep.iter().any(Keep::is_all)) {
-        return Err(Problem::contradiction("keep=all", &format!("keep={bound}")));
+    if keep.iter().any(Keep::is_all)
+        && let Some(limit) = keep.iter().find(|rule| !rule.is_all())
+    {
+        return Err(Problem::contradiction("keep=all", &format!("keep={limit}")));
     }
     let stream = stream_of(&call)?;
     call.api.streams().change(To::Stream(&stream), KeepForNow(keep)).await?;
     blocking(move || report(&stream)).await
 }
 
-pub(super) async fn trim(call: Call, trimming: Trimming) -> Result<Json<Trimmed>, Problem> {
+pub(super) async fn trim(call: Call, params: Trimming) -> Result<Json<Trimmed>, Problem> {
     let trim = Trim {
-        before: trimming.before.map(|before| before.0),
-        older_than: trimming.older_than.map(|age| age.0),
-        keep_records: trimming.keep_records.map(|records| records.0),
-        keep_bytes: trimming.keep_bytes.map(|bytes| bytes.0),
-        seen_by_all: is_on(trimming.seen_by_all.as_ref()),
-        force: is_on(trimming.force.as_ref()),
-        dry_run: is_on(trimming.dry_run.as_ref()),
+        before: params.before.map(|before| before.0),
+        older_than: params.older_than.map(|age| age.0),
+        keep_records: params.keep_records.map(|records| records.0),
+        keep_bytes: params.keep_bytes.map(|bytes| bytes.0),
+        seen_by_all: is_on(params.seen_by_all.as_ref()),
+        force: is_on(params.force.as_ref()),
+        dry_run: is_on(params.dry_run.as_ref()),
     };
     if !trim.is_bounded() && !trim.seen_by_all {
-        let bounds = "before, older-than, keep-records, keep-bytes, seen-by-all";
-        return Err(Problem::invalid(format!("say what is to stay, by one of {bounds}")));
+        let limits = "before, older-than, keep-records, keep-bytes, seen-by-all";
+        return Err(Problem::invalid(format!("say what is to stay, by one of {limits}")));
     }
     if trim.seen_by_all && trim.force {
         return Err(Problem::contradiction("seen-by-all", "force"));
@@ -363,30 +383,31 @@ fn trimmed(changed: Result<streams::Trimmed, streams::Error>) -> Result<Json<Tri
         Err(streams::Error::Log(error @ rtrans::Error::Finalized { .. })) => {
             Err(Problem::new("conflict", error.to_string()))
         }
-        // These calls have the codes of their commands.
+        // Use the same error codes as the `trim` and `truncate` CLI commands.
         Err(error @ streams::Error::Log(_)) => Err(Failure::of_truncate(error).into()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Returns how the body is divided into records, by its media type. Several names for JSON lines are in use.
+/// Returns how the body is split into records, based on `Content-Type`. Accepts the common aliases of NDJSON.
 fn form_of(headers: &HeaderMap) -> Result<Form, Problem> {
-    // Clients empty this header to keep their library from choosing a type.
+    // Clients send an empty `Content-Type` to keep their HTTP library from adding a default.
     if headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty) {
         return Ok(Form::Whole);
     }
-    let given = single(headers, CONTENT_TYPE.as_str())?.unwrap_or_default().to_ascii_lowercase();
-    let (kind, parameters) = given.split_once(';').unwrap_or((&given, ""));
-    let name = kind.trim().strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
+    let content_type = single(headers, CONTENT_TYPE.as_str())?.unwrap_or_default().to_ascii_lowercase();
+    let (media_type, parameters) = content_type.split_once(';').unwrap_or((&content_type, ""));
+    let name =
+        media_type.trim().strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
     match name {
         Some("ndjson" | "jsonl" | "jsonlines" | "json-lines") => {
-            // A line feed has several bytes in these encodings, so records would be cut within a character.
+            // A newline has several bytes in these encodings, so splitting at `\n` would cut a character in two.
             if ["utf-16", "utf-32"].iter().any(|wide| parameters.contains(wide)) {
-                return Err(Problem::new("unsupported", format!("{given:?}: send lines in UTF-8")));
+                return Err(Problem::new("unsupported", format!("{content_type:?}: send lines in UTF-8")));
             }
             Ok(Form::Lines)
         }
-        _ if kind.trim() == FRAMES => Ok(Form::Frames),
+        _ if media_type.trim() == FRAMES => Ok(Form::Frames),
         _ => Ok(Form::Whole),
     }
 }

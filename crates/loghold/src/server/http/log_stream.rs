@@ -1,4 +1,4 @@
-//! Reads the log for a program, and sends it the records as lines of JSON or as server-sent events.
+//! Streams the records of a log to an HTTP client, as NDJSON or as server-sent events.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -16,59 +16,60 @@ use crate::reports::record::{RecordReport, report};
 use crate::server::held::holding;
 use crate::server::http::reply::Problem;
 
-/// Records are sent together when they reach this size, or when no further record is available yet.
+/// Output is flushed when it reaches this size, or when no further record is available yet.
 const RUN_BYTES: usize = 64 << 10;
 
-/// How many sends may wait for one reader.
+/// Backpressure: how many flushed batches may queue for one client before the reading thread blocks.
 pub(super) const RUNS_BEHIND_MAX: usize = 4;
 
-/// How often the server checks whether a waiting reader is still connected.
+/// How often an idle follower checks whether its client is still connected.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// After this many checks without a record, a blank line is sent.
+/// A keep-alive is sent after this many consecutive polls without a record.
 const LOOKS_IN_SILENCE: u32 = 15;
 
-/// Which records are wanted.
+/// Which records to send, and in which format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) types: Vec<u32>,
     pub(super) records_max: u64,
-    /// Continues with new records as they arrive.
+    /// Whether to tail the log, and send new records as they arrive.
     pub(super) follows: bool,
-    /// Sends server-sent events rather than lines.
+    /// Whether to send server-sent events instead of NDJSON.
     pub(super) as_events: bool,
 }
 
-/// Sends records to one reader.
+/// Sends records to one client.
 #[derive(Debug)]
 pub(super) struct RecordStream {
     stream: Stream,
     reading: Wanted,
     follow: Follow,
-    /// The log of a named stream. Its readers pass over the damaged records that a person has given up.
+    /// The log, if it belongs to a named stream. Reads then skip corrupt records whose loss an operator has accepted.
     named: Option<Reader>,
     /// How many records may still be sent.
     left: u64,
     out: Outlet,
 }
 
-/// The way to a reader. A write fails once that has gone away.
+/// A buffered writer into the response body. Writes fail once the client has disconnected.
 #[derive(Debug)]
 struct Outlet {
-    /// What was collected, and not sent yet.
+    /// Buffered output that has not been flushed yet.
     run: Vec<u8>,
     to: mpsc::Sender<Bytes>,
     room: Room,
-    /// The memory for the records that were read last. The runs that are made of them keep it until they are sent.
+    /// The reservation for the most recently read records. Each batch built from them keeps it alive until the batch is
+    /// sent.
     share: Option<Arc<Share>>,
 }
 
-/// A record as it is sent.
+/// The JSON form of a record.
 #[derive(Debug, Serialize)]
 struct Sent<'a> {
     #[serde(flatten)]
     record: RecordReport<'a>,
-    /// The record's place. It stays unique even if the id is given again after a rollback.
+    /// The record id with its timeline. Stays unique even if the id is reused after a rollback.
     at: String,
 }
 
@@ -76,49 +77,53 @@ impl RecordStream {
     pub(super) fn new(
         stream: Stream,
         follow: Follow,
-        named: Option<Reader>,
-        reading: Wanted,
-        (to, room): (mpsc::Sender<Bytes>, Room),
+        named_log: Option<Reader>,
+        options: Wanted,
+        sender: mpsc::Sender<Bytes>,
+        pool: Room,
     ) -> RecordStream {
         RecordStream {
-            left: reading.records_max,
+            left: options.records_max,
             stream,
-            reading,
+            reading: options,
             follow,
-            named,
-            out: Outlet { run: Vec::new(), to, room, share: None },
+            named: named_log,
+            out: Outlet { run: Vec::new(), to: sender, room: pool, share: None },
         }
     }
 
-    /// Sends records until there are no more, the reader disconnects, or the server ends. A rollback of the record
-    /// that the reader has named comes first. Blocks the thread. Returns false if it could not send all that was asked for.
+    /// Sends records until the limit or the end of the log is reached, the client disconnects, or the server shuts
+    /// down. If the client's start position was rolled back, `rollback` is reported first. Blocks the thread. Returns
+    /// false if the response is incomplete.
     pub(super) fn send(mut self, rollback: Option<&Error>, running: &watch::Receiver<()>) -> bool {
-        if rollback.is_some_and(|rollback| !self.tell(rollback)) {
+        if let Some(rollback) = rollback
+            && !self.tell(rollback)
+        {
             return false;
         }
-        let mut looks = 0;
+        let mut idle_polls = 0;
         while self.left > 0 {
             let first = self.follow.position();
             let next = match self.next(Duration::ZERO) {
                 Ok(None) => {
-                    let is_listening = self.out.flush().is_ok() && running.has_changed().is_ok();
+                    let is_connected = self.out.flush().is_ok() && running.has_changed().is_ok();
                     self.out.share = None;
-                    if !self.reading.follows || !is_listening {
+                    if !self.reading.follows || !is_connected {
                         return !self.reading.follows;
                     }
                     self.next(LOOK_EVERY)
                 }
                 next => next,
             };
-            looks = if matches!(next, Ok(None)) { looks + 1 } else { 0 };
-            let goes_on = match next {
-                Ok(None) if looks % LOOKS_IN_SILENCE == LOOKS_IN_SILENCE - 1 => self.ping(),
+            idle_polls = if matches!(next, Ok(None)) { idle_polls + 1 } else { 0 };
+            let should_continue = match next {
+                Ok(None) if idle_polls % LOOKS_IN_SILENCE == LOOKS_IN_SILENCE - 1 => self.ping(),
                 Ok(None) => true,
                 Ok(Some(record)) => self.add(&record),
                 Err(Error::Corrupt(_)) if self.has_passed_given_up(first) => true,
                 Err(error) => self.tell(&error) && self.can_continue(&error),
             };
-            if !goes_on {
+            if !should_continue {
                 return false;
             }
         }
@@ -129,25 +134,27 @@ impl RecordStream {
         self.follow.next_announced(timeout, &mut |bytes| self.out.reserve(bytes))
     }
 
+    /// Returns whether the corrupt records just skipped, from `first` on, are a loss that an operator has accepted.
     fn has_passed_given_up(&self, first: Option<TransId>) -> bool {
-        let ids = first
-            .zip(self.follow.position().and_then(TransId::previous))
-            .filter(|(first, last)| first <= last);
-        self.named.as_ref().zip(ids).is_some_and(|(log, (first, last))| is_given_up(log, first..=last))
+        let Some(log) = &self.named else { return false };
+        let Some(first) = first else { return false };
+        let Some(last) = self.follow.position().and_then(TransId::previous) else { return false };
+        first <= last && is_given_up(log, first..=last)
     }
 
-    /// Returns whether the reader can continue after this error. If so, the error is reported only once.
+    /// Returns whether reading can continue after this error. In that case the error is reported only once.
     fn can_continue(&self, error: &Error) -> bool {
-        let is_told = matches!(error, Error::RolledBack { .. } | Error::Trimmed { .. } | Error::Corrupt(_));
-        is_told && self.follow.position().is_some()
+        let is_skippable =
+            matches!(error, Error::RolledBack { .. } | Error::Trimmed { .. } | Error::Corrupt(_));
+        is_skippable && self.follow.position().is_some()
     }
 
-    /// Returns whether the reader is still connected, as the next methods do.
+    /// Writes a record, unless it is erased or filtered out by type. Returns false if the response must end.
     fn add(&mut self, record: &Record) -> bool {
         if !self.reading.types.is_empty() && !self.reading.types.contains(&record.type_no.0) {
             return true;
         }
-        // An erasure may begin while this response is open.
+        // Checked for every record, because an erasure may begin while this response is open.
         match self.stream.erased_records() {
             Ok(erased) if erased.contains(record.id) => return true,
             Ok(_) => {}
@@ -157,49 +164,52 @@ impl RecordStream {
             }
         }
         self.left -= 1;
-        let sent = Sent { record: report(record), at: self.follow.place(record.id).to_string() };
-        let head = self.reading.as_events.then(|| format!("id: {}\nevent: record\n", sent.at));
-        self.out.put(head.as_deref(), &sent).is_ok()
+        let json = Sent { record: report(record), at: self.follow.place(record.id).to_string() };
+        let sse_fields = self.reading.as_events.then(|| format!("id: {}\nevent: record\n", json.at));
+        self.out.put(sse_fields.as_deref(), &json).is_ok()
     }
 
-    /// Sends an error in place of the records that it concerns.
+    /// Sends an in-band error in place of the affected records. Returns whether the client is still connected.
     fn tell(&mut self, error: &Error) -> bool {
         self.send_problem(&error.clone().into())
     }
 
     fn send_problem(&mut self, problem: &Problem) -> bool {
-        let put = if self.reading.as_events {
+        let written = if self.reading.as_events {
             self.out.put(Some("event: problem\n"), problem)
         } else {
             self.out.put(None, &serde_json::json!({ "problem": problem }))
         };
-        put.and_then(|()| self.out.flush()).is_ok()
+        written.is_ok() && self.out.flush().is_ok()
     }
 
     fn ping(&mut self) -> bool {
         let blank: &[u8] = if self.reading.as_events { b":\n\n" } else { b"\n" };
-        self.out.write_all(blank).and_then(|()| self.out.flush()).is_ok()
+        self.out.write_all(blank).is_ok() && self.out.flush().is_ok()
     }
 }
 
 impl Outlet {
-    /// Waits for the memory to read so many bytes of the log, and to copy a record out of them. It gives its share up first.
+    /// Blocks until there is memory to read `bytes` of the log and to copy a record out of them (backpressure).
+    /// Releases the previous reservation first, to avoid a deadlock.
     fn reserve(&mut self, bytes: usize) {
-        // The next write notices a reader that has gone away.
+        // A flush error is ignored here, because the next write also detects a disconnected client.
         drop(self.flush());
         self.share = None;
         self.share = Some(Arc::new(self.room.wait_for(2 * bytes + RUN_BYTES)));
     }
 
-    /// Writes a line of JSON, or an event with the lines that come before its data.
-    fn put(&mut self, head: Option<&str>, value: &impl Serialize) -> io::Result<()> {
-        head.map_or(Ok(()), |head| write!(self, "{head}data: "))?;
+    /// Writes an NDJSON line or, with `sse_fields`, a server-sent event that has those fields before its `data`.
+    fn put(&mut self, sse_fields: Option<&str>, value: &impl Serialize) -> io::Result<()> {
+        if let Some(fields) = sse_fields {
+            write!(self, "{fields}data: ")?;
+        }
         serde_json::to_writer(&mut *self, value)?;
-        self.write_all(if head.is_some() { b"\n\n" } else { b"\n" })
+        self.write_all(if sse_fields.is_some() { b"\n\n" } else { b"\n" })
     }
 }
 
-/// The JSON of a long record is sent in runs while it is made, because it can have six times the record's bytes.
+/// A large record is flushed in batches while it is serialized, because JSON escaping can make it six times as large.
 impl Write for Outlet {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -212,12 +222,12 @@ impl Write for Outlet {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let run = std::mem::take(&mut self.run);
-        let is_there = if run.is_empty() {
+        let batch = std::mem::take(&mut self.run);
+        let is_connected = if batch.is_empty() {
             !self.to.is_closed()
         } else {
-            self.to.blocking_send(holding(run.into(), self.share.clone())).is_ok()
+            self.to.blocking_send(holding(batch.into(), self.share.clone())).is_ok()
         };
-        if is_there { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
+        if is_connected { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 }

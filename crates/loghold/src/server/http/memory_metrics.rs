@@ -1,4 +1,4 @@
-//! The metrics of the budget of memory.
+//! Metrics of the memory budget: the size, usage and waiters (backpressure) of each pool.
 
 use std::fmt;
 
@@ -13,17 +13,26 @@ pub(super) fn write(budget: &Budget, writer: &mut Writer<'_>) -> fmt::Result {
         BYTES,
         &gauge(budget.bytes),
     )])?;
-    let each =
-        |value: fn(&Room) -> usize| budget.rooms().map(|(name, room)| (name, value(room) as u64)).into_iter();
-    writer.gauges(("memory_room", "The part of the budget for one use", BYTES), "use", each(Room::bytes))?;
+    let per_pool = |value: fn(&Room) -> usize| budget.rooms().map(|(name, pool)| (name, value(pool) as u64));
     writer.gauges(
-        ("memory_reserved", "What is reserved of that part", BYTES),
+        "memory_room",
+        "The part of the budget for one use",
+        BYTES,
         "use",
-        each(Room::reserved_bytes),
+        per_pool(Room::bytes),
     )?;
     writer.gauges(
-        ("memory_waiting", "Requests and jobs that wait for memory", None),
+        "memory_reserved",
+        "What is reserved of that part",
+        BYTES,
         "use",
-        each(Room::waiting),
+        per_pool(Room::reserved_bytes),
+    )?;
+    writer.gauges(
+        "memory_waiting",
+        "Requests and jobs that wait for memory",
+        None,
+        "use",
+        per_pool(Room::waiting),
     )
 }

@@ -1,5 +1,5 @@
-//! `/metrics`: the counters of the hold, the cache, the log and the fleet, in the `OpenMetrics` format.
-//! Labels have few values, so there is none for each chunk.
+//! `/metrics`: Prometheus metrics of the hold (chunk cache), the bucket cache, the logs and the fleet, in the
+//! `OpenMetrics` format. Labels have low cardinality, so there are no per-chunk series.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use axum::body::Body;
 use budget::Budget;
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use fleet::Outlook;
-use http_server::Times;
+use http_server::{LatencySnapshot, Times};
 use hyper::Response;
 use object_cache::Counters;
 use prometheus_client::collector::Collector;
@@ -36,19 +36,19 @@ use crate::server::http::stream_metrics::StreamMetrics;
 use crate::server::jobs::FollowerLag;
 use crate::server::refusals::Kind;
 
-/// The most consumers that have a value of their own.
+/// Cardinality limit of the per-consumer series.
 const CONSUMERS_MAX: usize = 100;
 
 /// Microseconds in a second.
 const MICROS: f64 = 1e6;
 
-/// The most sources that have a value of their own.
+/// Cardinality limit of the per-source series.
 const SOURCES_MAX: usize = 64;
 
 pub(super) const BYTES: Option<&Unit> = Some(&Unit::Bytes);
 pub(super) const SECONDS: Option<&Unit> = Some(&Unit::Seconds);
 
-/// All values, as they were at one moment.
+/// The values of all metrics for one scrape.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     pub(super) totals: Totals,
@@ -57,23 +57,25 @@ pub(super) struct Snapshot {
     pub(super) leases: usize,
     pub(super) cache: Option<Counters>,
     pub(super) log: Option<Box<rtrans::Metrics>>,
-    /// Those of the logs of named streams.
+    /// The metrics of the logs of named streams.
     pub(super) of_named: Vec<rtrans::Metrics>,
     pub(super) log_free_bytes: Option<u64>,
     pub(super) consumers: Vec<ConsumerReport>,
-    /// What engines connect to.
+    /// The endpoint of the S3 port.
     pub(super) endpoint: Option<Endpoint>,
-    /// The response times of the operators' address.
+    /// Response latencies of the HTTP API port.
     pub(super) http_times: Times,
-    /// The codes of all current conditions.
+    /// The codes of all active health conditions.
     pub(super) conditions: Vec<Cow<'static, str>>,
     pub(super) from_memory: u64,
     pub(super) sealers: Vec<Backlog>,
-    /// `None` without a directory for named streams.
+    /// `None` if the server has no data directory for named streams.
     pub(super) streams: Option<StreamMetrics>,
     pub(super) appends_refused: Option<u64>,
-    /// The bytes of the files of snapshots: in memory, and on the disk.
-    pub(super) scratch: [u64; 2],
+    /// Bytes of snapshot files (Iceberg metadata and unsealed parts) held in memory.
+    pub(super) scratch_memory_bytes: u64,
+    /// Bytes of snapshot files spilled to disk.
+    pub(super) scratch_disk_bytes: u64,
     pub(super) budget: Budget,
     pub(super) queries: Vec<(&'static str, u64)>,
     pub(super) refusals: Vec<(Kind, u64)>,
@@ -84,53 +86,56 @@ pub(super) struct Snapshot {
 }
 
 pub(super) fn metrics(call: &Call, _: Nothing) -> Result<Response<Body>, Problem> {
-    let mut shown = String::new();
-    prometheus_client::encoding::text::encode(&mut shown, &Snapshot::of(&call.api).registry())
+    let mut encoded = String::new();
+    prometheus_client::encoding::text::encode(&mut encoded, &Snapshot::of(&call.api).registry())
         .map_err(|error| Problem::new("error", error.to_string()))?;
-    let accepts_open = accepts(&call.headers, "application/openmetrics-text");
-    Ok(if accepts_open { text(OPEN_METRICS, shown) } else { text(PLAIN_METRICS, plain(&shown)) })
+    let accepts_open_metrics = accepts(&call.headers, "application/openmetrics-text");
+    Ok(if accepts_open_metrics { text(OPEN_METRICS, encoded) } else { text(PLAIN_METRICS, plain(&encoded)) })
 }
 
 impl Snapshot {
     fn of(api: &Api) -> Snapshot {
-        let (daemon, now) = (&api.daemon, api.daemon.now());
-        let (hold, log, engines) = (&now.worker.hold, now.logs.offered.as_ref(), &now.engines);
+        let server = &api.daemon;
+        let current = server.now();
+        let hold = &current.worker.hold;
+        let log = current.logs.offered.as_ref();
+        let engines = &current.engines;
         let consumers =
             log.and_then(|log| Some(LogReport::of(log, log.state(CONSUMERS_MAX).ok()?).consumers));
-        let scratch = daemon.streams.objects().scratch();
-        let mut sealers: Vec<Backlog> = daemon.streams.all().iter().flat_map(Stream::backlogs).collect();
-        // Two plans may give their datasets one name, and a metric has one value for each.
-        sealers.sort_by(|one, other| (&one.dataset, other.records).cmp(&(&other.dataset, one.records)));
-        sealers.dedup_by(|one, other| one.dataset == other.dataset);
-        let troubles = daemon.health.troubles(hold);
+        let scratch = server.streams.objects().scratch();
+        let mut sealers: Vec<Backlog> = server.streams.all().iter().flat_map(Stream::backlogs).collect();
+        // Two plans may use the same dataset name, but a series must be unique. Keep the larger backlog.
+        sealers.sort_by(|a, b| a.dataset.cmp(&b.dataset).then(b.records.cmp(&a.records)));
+        sealers.dedup_by(|a, b| a.dataset == b.dataset);
+        let conditions = server.health.troubles(hold);
         Snapshot {
-            streams: daemon.streams.site().map(|_| StreamMetrics::of(&daemon.streams, &troubles)),
-            of_named: daemon.streams.named().iter().filter_map(Stream::metrics).collect(),
+            streams: server.streams.site().is_some().then(|| StreamMetrics::of(&server.streams, &conditions)),
+            of_named: server.streams.named().iter().filter_map(Stream::metrics).collect(),
             totals: hold.totals(),
             dirs: hold.data_dirs(),
             sources: hold.sources(),
             leases: hold.leases().len(),
             cache: engines.cache().map(|(cache, _)| cache.counters()),
             log: log.and_then(Stream::metrics).map(Box::new),
-            log_free_bytes: log
-                .and_then(|log| log.home().free_bytes())
+            log_free_bytes: [log.and_then(|log| log.home().free_bytes()), server.streams.free_bytes()]
                 .into_iter()
-                .chain(daemon.streams.free_bytes())
+                .flatten()
                 .min(),
             consumers: consumers.unwrap_or_default(),
-            endpoint: engines.cache().map(|_| Endpoint::clone(&engines.endpoint)),
+            endpoint: engines.cache().is_some().then(|| Endpoint::clone(&engines.endpoint)),
             http_times: api.server.times(),
-            conditions: troubles.into_iter().map(|trouble| trouble.code).collect(),
+            conditions: conditions.into_iter().map(|condition| condition.code).collect(),
             from_memory: engines.answers_from_memory(),
             sealers,
             appends_refused: log.map(Stream::appends_refused),
-            scratch: [scratch.memory_bytes(), scratch.disk_bytes()],
-            budget: daemon.budget.clone(),
-            queries: daemon.queries.outcomes(),
-            refusals: daemon.refusals.counts(),
+            scratch_memory_bytes: scratch.memory_bytes(),
+            scratch_disk_bytes: scratch.disk_bytes(),
+            budget: server.budget.clone(),
+            queries: server.queries.outcomes(),
+            refusals: server.refusals.counts(),
             catalog_answers: api.rest.answers(),
-            followers: daemon.jobs().iter().filter_map(|job| job.lag()).collect(),
-            fleet: daemon.health.fleet.outlook(),
+            followers: server.jobs().iter().filter_map(|job| job.lag()).collect(),
+            fleet: server.health.fleet.outlook(),
         }
     }
 
@@ -142,25 +147,26 @@ impl Snapshot {
     }
 }
 
-/// Converts the metrics to the text format that preceded `OpenMetrics`. There, a counter's description uses
-/// its whole name, and there are fewer types.
-fn plain(open: &str) -> String {
-    let lines = open.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+/// Converts `OpenMetrics` to the classic Prometheus text format, in which `HELP` and `TYPE` use the full name (with
+/// `_total` or `_info`), and `UNIT` and the `info` type do not exist.
+fn plain(open_metrics: &str) -> String {
+    let lines = open_metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let types: HashMap<&str, &str> = lines.collect();
     let mut plain = String::new();
-    for line in open.lines() {
-        let described = line.strip_prefix("# ").and_then(|line| line.split_once(' '));
-        let line = match described.map(|(what, rest)| (what, rest.split_once(' ').unwrap_or((rest, "")))) {
+    for line in open_metrics.lines() {
+        let comment = line.strip_prefix("# ").and_then(|line| line.split_once(' '));
+        let line = match comment.map(|(keyword, rest)| (keyword, rest.split_once(' ').unwrap_or((rest, ""))))
+        {
             None if line == "# EOF" => continue,
             Some(("UNIT", _)) => continue,
-            Some((what @ ("HELP" | "TYPE"), (name, rest))) => {
-                let (end, rest) = match (types.get(name), what) {
+            Some((keyword @ ("HELP" | "TYPE"), (name, rest))) => {
+                let (suffix, rest) = match (types.get(name), keyword) {
                     (Some(&"counter"), _) => ("_total", rest),
                     (Some(&"info"), "TYPE") => ("_info", "gauge"),
                     (Some(&"info"), _) => ("_info", rest),
                     _ => ("", rest),
                 };
-                format!("# {what} {name}{end} {rest}")
+                format!("# {keyword} {name}{suffix} {rest}")
             }
             _ => line.to_owned(),
         };
@@ -169,7 +175,7 @@ fn plain(open: &str) -> String {
     plain
 }
 
-/// A metric without labels: its name, its description, its unit and its value.
+/// A metric without labels: name, help text, unit and value.
 pub(super) type Metric<'a> = (&'a str, &'a str, Option<&'a Unit>, &'a dyn EncodeMetric);
 
 pub(super) struct Writer<'a>(pub(super) DescriptorEncoder<'a>);
@@ -189,37 +195,41 @@ impl Writer<'_> {
         })
     }
 
-    /// Writes a gauge with several values, each with its own value of the label.
+    /// Writes a gauge family with one label. `values` yields pairs of label value and gauge value.
     pub(super) fn gauges(
         &mut self,
-        (name, help, unit): (&str, &str, Option<&Unit>),
+        name: &str,
+        help: &str,
+        unit: Option<&Unit>,
         label: &str,
         values: impl IntoIterator<Item = (impl AsRef<str>, u64)>,
     ) -> fmt::Result {
         let mut metric = self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-        values.into_iter().try_for_each(|(value_of, value)| {
-            gauge(value).encode(metric.encode_family(&[(label, value_of.as_ref())])?)
+        values.into_iter().try_for_each(|(label_value, value)| {
+            gauge(value).encode(metric.encode_family(&[(label, label_value.as_ref())])?)
         })
     }
 
-    /// Writes a histogram. `by_time` has the counts by powers of two, in microseconds.
-    fn times(&mut self, name: &str, help: &str, by_time: &[u64], micros: u64) -> fmt::Result {
+    /// Writes a latency histogram. The bucket bounds of `counts` are powers of two in microseconds.
+    fn times(&mut self, name: &str, help: &str, counts: &[u64], sum_micros: u64) -> fmt::Result {
         let bounds = (0..31).map(|power| f64::from(1_u32 << power) / MICROS);
-        let bounds = bounds.take(by_time.len().saturating_sub(1)).chain([f64::INFINITY]);
-        let buckets: Vec<(f64, u64)> = bounds.zip(by_time.iter().copied()).collect();
+        let bounds = bounds.take(counts.len().saturating_sub(1)).chain([f64::INFINITY]);
+        let buckets: Vec<(f64, u64)> = bounds.zip(counts.iter().copied()).collect();
         let mut metric = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
-        let seconds = Duration::from_micros(micros).as_secs_f64();
-        metric.encode_histogram::<NoLabelSet>(seconds, by_time.iter().sum(), &buckets, None)
+        let seconds = Duration::from_micros(sum_micros).as_secs_f64();
+        metric.encode_histogram::<NoLabelSet>(seconds, counts.iter().sum(), &buckets, None)
     }
 }
 
 impl Collector for Snapshot {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut writer = Writer(encoder);
-        let current = |code: &str| self.conditions.iter().filter(|known| **known == code).count() as u64;
-        let conditions = CODES.iter().map(|(code, _)| (code, current(code)));
-        writer.gauges(("condition", "Current problems, by code", None), "code", conditions)?;
-        self.streams.iter().try_for_each(|streams| streams.write(&mut writer))?;
+        let active = |code: &str| self.conditions.iter().filter(|active| **active == code).count() as u64;
+        let conditions = CODES.iter().map(|(code, _)| (code, active(code)));
+        writer.gauges("condition", "Current problems, by code", None, "code", conditions)?;
+        if let Some(streams) = &self.streams {
+            streams.write(&mut writer)?;
+        }
         self.write_hold(&mut writer)?;
         self.write_disks(&mut writer)?;
         self.write_fleet(&mut writer)?;
@@ -236,17 +246,17 @@ impl Snapshot {
     fn write_refusals(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let help = "Appends that were refused for any reason, by HTTP or Kafka's protocol, with the name of their token";
         let mut metric = writer.0.encode_descriptor("refused_appends", help, None, MetricType::Counter)?;
-        self.refusals.iter().try_for_each(|(Kind { stream, token, reason }, refused)| {
+        self.refusals.iter().try_for_each(|(Kind { stream, token, reason }, rejected)| {
             let labels = [("stream", stream.as_str()), ("token", token), ("reason", reason)];
-            count(*refused).encode(metric.encode_family(&labels)?)
+            count(*rejected).encode(metric.encode_family(&labels)?)
         })
     }
 
     fn write_queries(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let help = "SQL queries that were answered, wrong, beyond a limit, failed, or left by their clients";
         let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;
-        self.queries.iter().try_for_each(|(outcome, ended)| {
-            count(*ended).encode(metric.encode_family(&[("outcome", *outcome)])?)
+        self.queries.iter().try_for_each(|(outcome, total)| {
+            count(*total).encode(metric.encode_family(&[("outcome", *outcome)])?)
         })
     }
 
@@ -264,7 +274,7 @@ impl Snapshot {
             ("retired", totals.retired),
             ("removing", totals.removing),
         ];
-        writer.gauges(("chunks", "Chunks by state", None), "state", states)?;
+        writer.gauges("chunks", "Chunks by state", None, "state", states)?;
         let sum = |value: fn(&SourceStatus) -> u64| self.sources.iter().map(value).sum();
         let resting = "Sources that get no requests for now, because they failed";
         let resting_now = sum(|source| source.closed_for.is_some().into());
@@ -277,13 +287,18 @@ impl Snapshot {
             ("download_failures", "Failed attempts to download", None, &count(totals.failures)),
             ("panics", "Tasks that crashed because of a bug in the program", None, &count(totals.panics)),
             ("requests_open", "Open requests to sources", None, &gauge(totals.connections)),
-            ("requests", "Requests to sources that succeeded", None, &count(sum(|one| one.successes))),
-            ("request_failures", "Requests to sources that failed", None, &count(sum(|one| one.failures))),
+            ("requests", "Requests to sources that succeeded", None, &count(sum(|source| source.successes))),
+            (
+                "request_failures",
+                "Requests to sources that failed",
+                None,
+                &count(sum(|source| source.failures)),
+            ),
             ("sources_resting", resting, None, &gauge(resting_now)),
         ])?;
         let sources = self.sources.iter().take(SOURCES_MAX);
-        let ago = sources.filter_map(|one| Some((&one.source, one.answered_ago?.as_secs())));
-        writer.gauges(("source_answered", "Time since a source last answered", SECONDS), "source", ago)?;
+        let ago = sources.filter_map(|source| Some((&source.source, source.answered_ago?.as_secs())));
+        writer.gauges("source_answered", "Time since a source last answered", SECONDS, "source", ago)?;
         writer.write(&[("leases", "Active leases", None, &gauge(self.leases as u64))])
     }
 
@@ -292,68 +307,64 @@ impl Snapshot {
             self.dirs.iter().map(move |dir| (dir.path.to_string_lossy(), value(dir)))
         };
         let help = "Free bytes on the disk of a data directory";
-        writer.gauges(("disk_free", help, BYTES), "path", dirs(|dir| dir.free_bytes))?;
+        writer.gauges("disk_free", help, BYTES, "path", dirs(|dir| dir.free_bytes))?;
         let help = "Bytes of chunks in a data directory";
-        writer.gauges(("disk_chunk", help, BYTES), "path", dirs(|dir| dir.ready_bytes))?;
+        writer.gauges("disk_chunk", help, BYTES, "path", dirs(|dir| dir.ready_bytes))?;
         let help = "Bytes that downloads leave free on the disk of a data directory";
-        writer.gauges(("disk_kept_free", help, BYTES), "path", dirs(|dir| dir.kept_free_bytes))?;
+        writer.gauges("disk_kept_free", help, BYTES, "path", dirs(|dir| dir.kept_free_bytes))?;
         let help = "1 if downloads into a data directory are paused, otherwise 0";
-        writer.gauges(("disk_paused", help, None), "path", dirs(|dir| dir.paused.is_some().into()))
+        writer.gauges("disk_paused", help, None, "path", dirs(|dir| dir.paused.is_some().into()))
     }
 
-    /// Writes how many records wait for each consumer, sealer and follower, and for how long.
+    /// Writes the lag of each consumer, sealer and follower, in records and in seconds.
     fn write_lags(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let consumers = self.consumers.iter();
         let help =
             "Records that wait for a consumer; if there are many consumers, only for those with the most";
-        let lags = consumers.clone().map(|one| (&one.name, one.lag));
-        writer.gauges(("log_consumer_lag", help, None), "consumer", lags)?;
+        let lags = consumers.clone().map(|consumer| (&consumer.name, consumer.lag));
+        writer.gauges("log_consumer_lag", help, None, "consumer", lags)?;
         let help = "How long the oldest unread record has waited for a consumer";
-        let waits = consumers.map(|one| (&one.name, one.lag_ms.unwrap_or_default() / 1000));
-        writer.gauges(("log_consumer_wait", help, SECONDS), "consumer", waits)?;
+        let waits = consumers.map(|consumer| (&consumer.name, consumer.lag_ms.unwrap_or_default() / 1000));
+        writer.gauges("log_consumer_wait", help, SECONDS, "consumer", waits)?;
         let sealers = self.sealers.iter();
-        let lags = sealers.clone().map(|one| (&one.dataset, one.records));
-        writer.gauges(("sealer_lag", "Records that wait for a sealer", None), "dataset", lags)?;
+        let lags = sealers.clone().map(|backlog| (&backlog.dataset, backlog.records));
+        writer.gauges("sealer_lag", "Records that wait for a sealer", None, "dataset", lags)?;
         let help = "How long the oldest unsealed record has waited for a sealer";
-        let waits = sealers.clone().map(|one| (&one.dataset, one.waits.as_secs()));
-        writer.gauges(("sealer_wait", help, SECONDS), "dataset", waits)?;
+        let waits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.waits.as_secs()));
+        writer.gauges("sealer_wait", help, SECONDS, "dataset", waits)?;
         let help = "Values of a table that shapes itself which are in no column, but in `_rest` or `_raw`";
+        let misfits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.misfits));
+        writer.gauges("misfits", help, None, "dataset", misfits)?;
+        let rejected = sealers.map(|backlog| (&backlog.dataset, backlog.rejected));
         writer.gauges(
-            ("misfits", help, None),
-            "dataset",
-            sealers.clone().map(|one| (&one.dataset, one.misfits)),
-        )?;
-        let rejected = sealers.map(|one| (&one.dataset, one.rejected));
-        writer.gauges(
-            ("records_rejected", "Records of a dataset that fit no table", None),
+            "records_rejected",
+            "Records of a dataset that fit no table",
+            None,
             "dataset",
             rejected,
         )?;
         let help = "Bytes of the files that only this process has: of unsealed records, and of snapshots";
-        writer.gauges(
-            ("snapshot", help, BYTES),
-            "place",
-            ["memory", "disk"].into_iter().zip(self.scratch),
-        )?;
+        let scratch = [("memory", self.scratch_memory_bytes), ("disk", self.scratch_disk_bytes)];
+        writer.gauges("snapshot", help, BYTES, "place", scratch)?;
         let followers = self.followers.iter();
         let help = "Records that are sealed in a store, but not yet downloaded by its follower";
         let lags = followers.clone().map(|(store, lag)| (store, lag.records));
-        writer.gauges(("follower_lag", help, None), "store", lags)?;
+        writer.gauges("follower_lag", help, None, "store", lags)?;
         let help = "How long sealed records have been missing at a follower";
         let waits = followers.clone().map(|(store, lag)| (store, lag.lasts.as_secs()));
-        writer.gauges(("follower_wait", help, SECONDS), "store", waits)?;
+        writer.gauges("follower_wait", help, SECONDS, "store", waits)?;
         let help = "Time since a store last answered its follower";
         let ago = followers.map(|(store, lag)| (store, lag.answered_ago.as_secs()));
-        writer.gauges(("follower_store_answered", help, SECONDS), "store", ago)
+        writer.gauges("follower_store_answered", help, SECONDS, "store", ago)
     }
 
-    /// Writes the state of the fleet. Every worker reports the same values, so a dashboard has to take the
-    /// largest, not the sum.
+    /// Writes the fleet metrics. Every worker reports the same values, so a dashboard must aggregate with `max`, not
+    /// `sum`.
     fn write_fleet(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let Some(Outlook { survey, quiet_for, .. }) = &self.fleet else { return Ok(()) };
-        let here = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
-        let states = [("here", here), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
-        writer.gauges(("fleet_workers", "Workers of the fleet by state", None), "state", states)?;
+        let alive = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
+        let states = [("here", alive), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
+        writer.gauges("fleet_workers", "Workers of the fleet by state", None, "state", states)?;
         let missing = "Copies of chunks that no reachable worker has";
         let sharing = "Copies in the same rack as another copy of their chunk, although there are more racks";
         let quiet = "Time since a planner last looked at the fleet";
@@ -364,7 +375,8 @@ impl Snapshot {
         ])
     }
 
-    /// Writes what engines and programs were served.
+    /// Writes the metrics of served traffic: the bucket cache, S3 and catalog responses, latencies, and appends to the
+    /// single log.
     fn write_served(&self, writer: &mut Writer<'_>) -> fmt::Result {
         if let Some(cache) = &self.cache {
             let local = "Bytes that engines were sent from local disks";
@@ -388,9 +400,9 @@ impl Snapshot {
             let help = "Answers to engines, by bucket and class of status";
             let mut metric = writer.0.encode_descriptor("s3_answers", help, None, MetricType::Counter)?;
             for (bucket, counts) in endpoint.answers().read() {
-                for (class, answered) in ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
+                for (class, responses) in ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
                     let labels = [("bucket", bucket), ("status", class)];
-                    count(answered).encode(metric.encode_family(&labels)?)?;
+                    count(responses).encode(metric.encode_family(&labels)?)?;
                 }
             }
         }
@@ -398,23 +410,26 @@ impl Snapshot {
             let help = "Answers of the catalog, by class of status";
             let mut metric =
                 writer.0.encode_descriptor("catalog_answers", help, None, MetricType::Counter)?;
-            for (class, answered) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_answers) {
-                count(answered).encode(metric.encode_family(&[("status", class)])?)?;
+            for (class, responses) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_answers) {
+                count(responses).encode(metric.encode_family(&[("status", class)])?)?;
             }
         }
-        if let Some(refused) = self.appends_refused {
+        if let Some(rejected) = self.appends_refused {
             writer.write(&[(
                 "log_appends_refused",
                 "Appends that the log has not taken",
                 None,
-                &count(refused),
+                &count(rejected),
             )])?;
         }
-        let of_engines = self.endpoint.iter().map(|endpoint| ("s3_answer", endpoint.times()));
-        for (name, times) in of_engines.chain([("http_answer", self.http_times.clone())]) {
-            let (by_time, micros) = times.read();
-            writer.times(name, "Time until an answer begins", &by_time, micros)?;
+        let mut write_latencies = |name: &str, histogram: &Times| {
+            let LatencySnapshot { buckets, sum_micros } = histogram.read();
+            writer.times(name, "Time until an answer begins", &buckets, sum_micros)
+        };
+        if let Some(endpoint) = &self.endpoint {
+            write_latencies("s3_answer", &endpoint.times())?;
         }
+        write_latencies("http_answer", &self.http_times)?;
         if let Some(free) = self.log_free_bytes {
             writer.write(&[(
                 "log_disk_free",
@@ -432,21 +447,30 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Writes the times of all logs together, because a thousand histograms would be too many.
+    /// Writes the fsync and wake-up latencies, summed over all logs, because one histogram per stream would be too many
+    /// series.
     fn write_syncs(&self, writer: &mut Writer<'_>) -> fmt::Result {
         if self.log.is_none() && self.streams.is_none() {
             return Ok(());
         }
-        let mut all = rtrans::Metrics::default();
+        let mut total = rtrans::Metrics::default();
         for log in self.log.as_deref().into_iter().chain(&self.of_named) {
-            (all.sync_micros, all.wake_micros) =
-                (all.sync_micros + log.sync_micros, all.wake_micros + log.wake_micros);
-            let sums = all.syncs_by_time.iter_mut().chain(&mut all.wakes_by_time);
-            sums.zip(log.syncs_by_time.iter().chain(&log.wakes_by_time))
-                .for_each(|(sum, count)| *sum += count);
+            total.sync_micros += log.sync_micros;
+            total.wake_micros += log.wake_micros;
+            for (sum, count) in total.syncs_by_time.iter_mut().zip(&log.syncs_by_time) {
+                *sum += count;
+            }
+            for (sum, count) in total.wakes_by_time.iter_mut().zip(&log.wakes_by_time) {
+                *sum += count;
+            }
         }
-        writer.times("log_sync", "Duration of a sync to the disk", &all.syncs_by_time, all.sync_micros)?;
+        writer.times(
+            "log_sync",
+            "Duration of a sync to the disk",
+            &total.syncs_by_time,
+            total.sync_micros,
+        )?;
         let help = "Delay from the end of a sync until a waiting thread continues";
-        writer.times("log_wake", help, &all.wakes_by_time, all.wake_micros)
+        writer.times("log_wake", help, &total.wakes_by_time, total.wake_micros)
     }
 }

@@ -1,5 +1,10 @@
-//! The HTTP API for operators and their programs: the web page, the state of the hold as JSON, metrics,
-//! probes, a stream of events, and the log.
+//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the hold (chunk cache), metrics,
+//! health probes, and the web UI.
+//!
+//! - Authentication is in `authentication`. Authorization is in `route` (the scope of each route) and `context` (the
+//!   scope check).
+//! - Backpressure is in `body` and `intake` (request memory), `log_stream` (response memory) and `state` (concurrency
+//!   limits).
 
 mod api;
 mod append;
@@ -64,10 +69,10 @@ use crate::server::http::call::Client;
 use crate::server::http::router::Router;
 use crate::server::s3::Rest;
 
-/// How often the page gets the whole state.
+/// How often the web UI gets a new overview.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The API with its routes. Cloning is cheap.
+/// The HTTP API: shared state and router. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(super) struct Http {
     api: Arc<Api>,
@@ -75,20 +80,20 @@ pub(super) struct Http {
 }
 
 impl Http {
-    pub(super) fn new(daemon: &Arc<Daemon>, rest: &Arc<Rest>) -> Http {
+    pub(super) fn new(server: &Arc<Daemon>, rest: &Arc<Rest>) -> Http {
         let routes = routes::all();
-        let api = Arc::new(Api::new(daemon, rest, openapi::of(&routes)));
+        let api = Arc::new(Api::new(server, rest, openapi::of(&routes)));
         Http { router: Arc::new(Router::new(routes, &api)), api }
     }
 
-    /// Answers operators and their programs until the daemon stops.
+    /// Serves the HTTP API port until the server shuts down.
     pub(super) async fn serve_operators(&self, listener: Option<TcpListener>) {
         if let Some(listener) = listener {
             self.serve(listener, &self.api.server, Client::Anybody, self.api.daemon.running()).await;
         }
     }
 
-    /// Answers the commands of shells until the sender of `running` is dropped.
+    /// Serves CLI commands on the Unix socket, until the sender of `running` is dropped or the server shuts down.
     pub(super) async fn serve_shells(self, listener: UnixListener, running: watch::Receiver<()>) {
         self.serve(listener, &Server::default(), Client::OwnUser, running).await;
     }
@@ -101,35 +106,36 @@ impl Http {
         running: watch::Receiver<()>,
     ) {
         let router = Arc::clone(&self.router);
-        let answer = move |request, address| router.answer(request, (client, address));
-        let end = async {
+        let handler = move |request, address| router.answer(request, client, address);
+        let shutdown = async {
             tokio::select! {
                 () = end_of(running) => {}
                 () = end_of(self.api.daemon.running()) => {}
             }
         };
-        server.serve_peers(listener, answer, end).await;
+        server.serve_peers(listener, handler, shutdown).await;
     }
 
-    /// Passes the events of a hold on, until it is closed.
+    /// Returns a task that publishes the events of a hold on `/v1/events`, until the hold is closed.
     pub(super) fn follow(&self, hold: &Hold) -> impl Future<Output = ()> + use<> {
         self.api.events.follow(hold)
     }
 
-    /// Takes samples for the history, and publishes the whole state while somebody watches. It never ends.
+    /// Background task that samples `/v1/history`, and publishes the overview while there are subscribers. Never
+    /// returns.
     pub(super) async fn keep_watching(self) {
-        let mut looks = tokio::time::interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let looks_a_sample = history::EVERY.as_secs() / LOOK_EVERY.as_secs();
-        for look in (0..looks_a_sample).cycle() {
-            looks.tick().await;
+        let mut ticker = tokio::time::interval(LOOK_EVERY);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let ticks_per_sample = history::EVERY.as_secs() / LOOK_EVERY.as_secs();
+        for tick in (0..ticks_per_sample).cycle() {
+            ticker.tick().await;
             let api = Arc::clone(&self.api);
-            if look == 0 {
+            if tick == 0 {
                 let sample = overview::sample(&api);
                 locked(&api.history).add(sample);
             }
             if api.events.is_watched() {
-                // If it fails, the next look tries again.
+                // A failure is ignored, because the next tick retries.
                 let _failed = spawn_blocking(move || api.events.show(&overview::overview(&api))).await;
             }
         }

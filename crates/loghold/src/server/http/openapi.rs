@@ -1,4 +1,4 @@
-//! `/openapi.json`: describes the routes for programs and code generators, from the types of their functions.
+//! `/openapi.json`: generates the `OpenAPI` document from the parameter and return types of the route handlers.
 
 use std::collections::BTreeMap;
 
@@ -10,29 +10,27 @@ use crate::server::http::protocol::signal_at;
 use crate::server::http::reply::{JSON, Problem};
 use crate::server::http::route::Route;
 
-/// Returns the description of these routes in the format of `OpenAPI`.
+/// Returns the `OpenAPI` document for these routes. Routes that emulate another product's API are omitted.
 pub(super) fn of(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12().for_serialize();
     let mut schemas =
-        settings.with(|own| own.definitions_path = "/components/schemas".into()).into_generator();
+        settings.with(|settings| settings.definitions_path = "/components/schemas".into()).into_generator();
     let mut paths: BTreeMap<&str, BTreeMap<String, Value>> = BTreeMap::new();
     for route in routes.iter().filter(|route| !route.is_foreign) {
-        paths
-            .entry(route.path)
-            .or_default()
-            .insert(route.method.as_str().to_ascii_lowercase(), operation(route, &mut schemas));
+        let method = route.method.as_str().to_ascii_lowercase();
+        paths.entry(route.path).or_default().insert(method, operation(route, &mut schemas));
     }
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Loghold", "version": env!("CARGO_PKG_VERSION") },
-        // A proxy may have put the API below a path, so the address is relative to this document.
+        // A reverse proxy may mount the API under a path prefix, so the server URL is relative to this document.
         "servers": [{ "url": "." }],
         "paths": paths,
         "components": {
             "schemas": schemas.take_definitions(true),
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
-        // A token is needed only if the program was started with one.
+        // Authentication is optional: a token is required only if the server was started with one.
         "security": [{}, { "token": [] }],
     })
 }
@@ -44,10 +42,13 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         None => route
             .texts
             .iter()
-            .map(|kind| ((*kind).to_owned(), json!({ "schema": { "type": if *kind == JSON && is_otlp { "object" } else { "string" } } })))
+            .map(|media_type| {
+                let json_type = if *media_type == JSON && is_otlp { "object" } else { "string" };
+                ((*media_type).to_owned(), json!({ "schema": { "type": json_type } }))
+            })
             .collect(),
     };
-    // OTLP has its own form of a failure, in the encoding of the request.
+    // OTLP defines its own error body, in the encoding of the request.
     let problem = if is_otlp {
         contents.clone().into()
     } else {
@@ -58,34 +59,35 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         "default": { "description": "The reason for the failure", "content": problem },
     });
     let parameters: Vec<Value> =
-        route.parameters.0.iter().map(|(name, schema)| parameter(route, name, schema)).collect();
+        route.parameters.schemas.iter().map(|(name, schema)| parameter(route, name, schema)).collect();
     let mut operation = BTreeMap::from([
         ("summary", json!(route.what)),
         ("parameters", json!(parameters)),
         ("responses", responses),
     ]);
-    operation.extend(route.scope.map(|scope| ("security", json!([{}, { "token": [scope.name()] }]))));
-    operation
-        .extend(route.body.map(|kind| ("requestBody", json!({ "required": true, "content": { kind: {} } }))));
+    if let Some(scope) = route.scope {
+        operation.insert("security", json!([{}, { "token": [scope.name()] }]));
+    }
+    if let Some(media_type) = route.body {
+        operation.insert("requestBody", json!({ "required": true, "content": { media_type: {} } }));
+    }
     json!(operation)
 }
 
 fn parameter(route: &Route, name: &str, schema: &Value) -> Value {
     let mut schema = schema.as_object().cloned().unwrap_or_default();
     let description = schema.remove("description");
-    // A parameter that is not needed is left out, and never null.
-    if let Some(Value::Array(mut kinds)) = schema.get("type").cloned() {
-        kinds.retain(|kind| kind != "null");
+    // An optional parameter is omitted, never null, so drop the `null` type that `Option` adds.
+    if let Some(Value::Array(mut types)) = schema.get("type").cloned() {
+        types.retain(|json_type| json_type != "null");
         schema.insert(
             "type".to_owned(),
-            if let [only] = kinds.as_slice() { only.clone() } else { kinds.into() },
+            if let [only] = types.as_slice() { only.clone() } else { types.into() },
         );
     }
-    let (place, is_needed) = (
-        if route.is_in_path(name) { "path" } else { "query" },
-        route.parameters.1.iter().any(|known| known == name),
-    );
-    json!({ "name": name, "in": place, "required": is_needed, "description": description, "schema": schema })
+    let location = if route.is_in_path(name) { "path" } else { "query" };
+    let is_required = route.parameters.required.iter().any(|required| required == name);
+    json!({ "name": name, "in": location, "required": is_required, "description": description, "schema": schema })
 }
 
 #[cfg(test)]
@@ -95,7 +97,7 @@ mod tests {
     #[test]
     fn each_parameter_has_a_meaning_and_a_type() {
         for route in crate::server::http::routes::all() {
-            for (name, schema) in &route.parameters.0 {
+            for (name, schema) in &route.parameters.schemas {
                 let described = parameter(&route, name, schema);
                 assert!(
                     described["description"].is_string() && !described["schema"]["type"].is_null(),

@@ -1,4 +1,5 @@
-//! Answers the calls about the daemon as a whole. The fields of the JSON are an interface.
+//! Handlers for server-wide state: status, overview, history, sealer progress and events. The JSON field names are a
+//! stable API.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -93,9 +94,9 @@ pub(super) struct BucketReport {
 
 impl BucketReport {
     fn of(endpoint: &Endpoint) -> Vec<BucketReport> {
-        let report = |(name, [found, unchanged, refused, failed]): (&str, [u64; 4])| BucketReport {
+        let report = |(name, [found, not_modified, refused, failed]): (&str, [u64; 4])| BucketReport {
             name: name.to_owned(),
-            answered: found + unchanged,
+            answered: found + not_modified,
             refused,
             failed,
         };
@@ -136,39 +137,47 @@ pub(super) fn description(call: &Call, _: Nothing) -> Result<Json<Value>, Proble
 }
 
 pub(super) fn status(call: &Call, _: Nothing) -> Result<Json<StatusReport>, Problem> {
-    let (status, rights) =
-        (StatusReport::of(&call.now.worker.hold, &call.api.daemon.health), &call.sender.rights);
-    Ok(Json(if rights.has(Scope::Monitor) { status } else { status_for(status, rights) }))
+    let status = StatusReport::of(&call.now.worker.hold, &call.api.daemon.health);
+    let permissions = &call.sender.rights;
+    Ok(Json(if permissions.has(Scope::Monitor) { status } else { status_for(status, permissions) }))
 }
 
 pub(super) fn bundle(call: &Call, _: Nothing) -> Result<Json<Bundle>, Problem> {
     Ok(Json(Bundle::of(&call.now.worker.hold, &call.api.daemon.health)))
 }
 
-/// Leaves out what a reader of some streams must not know. Of a condition of the whole daemon it only gets the code.
-fn status_for(mut status: StatusReport, rights: &Rights) -> StatusReport {
-    status
-        .troubles
-        .retain(|trouble| trouble.stream.as_ref().is_none_or(|stream| rights.has_for(Scope::Read, stream)));
-    status.troubles.iter_mut().filter(|trouble| trouble.stream.is_none()).for_each(Trouble::hide_details);
-    let (datasets, missing, sources) = Default::default();
+/// Authorization filter for a token that can read only some streams. Removes the hold's data and the conditions of
+/// other streams, and reduces server-wide conditions to their code.
+fn status_for(mut status: StatusReport, permissions: &Rights) -> StatusReport {
+    status.troubles.retain(|condition| {
+        condition.stream.as_ref().is_none_or(|stream| permissions.has_for(Scope::Read, stream))
+    });
+    status.troubles.iter_mut().filter(|condition| condition.stream.is_none()).for_each(Trouble::hide_details);
     StatusReport {
         is_well: status.troubles.is_empty(),
-        datasets,
-        missing,
+        datasets: Vec::new(),
+        missing: Vec::new(),
         missing_chunks: 0,
-        sources,
+        sources: Vec::new(),
         ..status
     }
 }
 
-fn overview_for(api: &Api, rights: &Rights) -> Overview {
-    let all = overview(api);
-    if rights.has(Scope::Read) {
-        return all;
+/// Returns the overview, without the parts that the caller is not authorized to read.
+fn overview_for(api: &Api, permissions: &Rights) -> Overview {
+    let full = overview(api);
+    if permissions.has(Scope::Read) {
+        return full;
     }
-    let (tables, buckets, leases, log, jobs) = Default::default();
-    Overview { status: status_for(all.status, rights), tables, buckets, leases, log, jobs, ..all }
+    Overview {
+        status: status_for(full.status, permissions),
+        tables: Vec::new(),
+        buckets: Vec::new(),
+        leases: Vec::new(),
+        log: None,
+        jobs: Vec::new(),
+        ..full
+    }
 }
 
 pub(super) fn whole(call: &Call, _: Nothing) -> Result<Json<Overview>, Problem> {
@@ -180,49 +189,55 @@ pub(super) fn history(call: &Call, _: Nothing) -> Result<Json<History>, Problem>
 }
 
 pub(super) fn sealing(call: &Call, Sealers { only_plans }: Sealers) -> Result<Json<Sealing>, Problem> {
-    let why = |output: &Output| -> Outcome<WhyReport> {
+    let progress = |output: &Output| -> Outcome<WhyReport> {
         let (plan, store, log) = output.parts()?;
         report_on(&plan, &log, &store)
     };
-    let of_plans = call.now.logs.sealers.iter().map(|(_, output)| (None, Arc::clone(output)));
+    let plan_outputs = call.now.logs.sealers.iter().map(|(_, output)| (None, Arc::clone(output)));
     let named = if is_on(only_plans.as_ref()) { Vec::new() } else { call.api.streams().named() };
-    let of_named =
+    let stream_outputs =
         named.iter().filter_map(|stream| Some((Some(stream.name().to_owned()), stream.outputs().pop()?)));
-    let of_all = of_plans.chain(of_named).map(|(stream, output)| match why(&output) {
+    let entries = plan_outputs.chain(stream_outputs).map(|(stream, output)| match progress(&output) {
         Ok(state) => SealingOf { stream, state: Some(state), problem: None },
-        Err(failure) => SealingOf { stream, state: None, problem: Some(failure.message) },
+        Err(error) => SealingOf { stream, state: None, problem: Some(error.message) },
     });
-    Ok(Json(Sealing { sealing: of_all.collect() }))
+    Ok(Json(Sealing { sealing: entries.collect() }))
 }
 
-pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>, Problem> {
-    let (api, with_overview) = (&call.api, is_on(following.overview.as_ref()));
+pub(super) fn events(call: &Call, params: Following) -> Result<Response<Body>, Problem> {
+    let api = &call.api;
+    let with_overview = is_on(params.overview.as_ref());
     let after = parsed(&call.headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
-    let place = api.event_streams.take()?;
+    let permit = api.event_streams.take()?;
     if !call.sender.rights.has(Scope::Read) {
-        // The events are about the hold, so a reader of some streams gets only its part of the state.
-        call.expect(Scope::Read).or_else(|refusal| with_overview.then_some(()).ok_or(refusal))?;
-        let first = (Arc::clone(api), Arc::clone(&call.sender.rights), place, Duration::ZERO);
-        let overviews = unfold(first, |(api, rights, place, pause)| async move {
-            tokio::time::sleep(pause).await;
-            let own = (Arc::clone(&api), Arc::clone(&rights));
-            let text =
-                blocking(move || Ok(written("", "overview", &overview_for(&own.0, &own.1)))).await.ok()?;
-            Some((Ok::<_, Infallible>(text), (api, rights, place, LOOK_EVERY)))
+        // Hold events need read access to all streams. A token for only some streams gets just its filtered overview.
+        if !with_overview {
+            call.expect(Scope::Read)?;
+        }
+        let initial = (Arc::clone(api), Arc::clone(&call.sender.rights), permit, Duration::ZERO);
+        let overviews = unfold(initial, |(api, permissions, permit, delay)| async move {
+            tokio::time::sleep(delay).await;
+            let encode = {
+                let api = Arc::clone(&api);
+                let permissions = Arc::clone(&permissions);
+                move || Ok(written("", "overview", &overview_for(&api, &permissions)))
+            };
+            let text = blocking(encode).await.ok()?;
+            Some((Ok::<_, Infallible>(text), (api, permissions, permit, LOOK_EVERY)))
         });
         return Ok(endless(EVENTS, Body::from_stream(overviews.take_until(end_of(api.daemon.running())))));
     }
-    let state = |id: &str| {
+    let snapshot = |id_line: &str| {
         if with_overview {
-            written(id, "overview", &overview(api))
+            written(id_line, "overview", &overview(api))
         } else {
-            written(id, "status", &StatusReport::of(&call.now.worker.hold, &api.daemon.health))
+            written(id_line, "status", &StatusReport::of(&call.now.worker.hold, &api.daemon.health))
         }
     };
     let overviews = with_overview.then(|| api.events.overview.subscribe());
-    let reader = api.events.reader(after, state);
-    let events = unfold((reader, place), |(mut reader, place)| async {
-        Some((reader.next().await?, (reader, place)))
+    let subscription = api.events.reader(after, snapshot);
+    let events = unfold((subscription, permit), |(mut subscription, permit)| async {
+        Some((subscription.next().await?, (subscription, permit)))
     });
     let overviews = unfold(overviews, |overviews| async {
         let mut overviews = overviews?;
@@ -235,10 +250,11 @@ pub(super) fn events(call: &Call, following: Following) -> Result<Response<Body>
 }
 
 pub(super) fn overview(api: &Api) -> Overview {
-    let now = api.daemon.now();
-    let hold = &now.worker.hold;
-    let (status, floor) = (StatusReport::of(hold, &api.daemon.health), hold.limits().free_bytes_min);
-    let cache = now.engines.cache().map(|(cache, held_bytes_max)| {
+    let current = api.daemon.now();
+    let hold = &current.worker.hold;
+    let status = StatusReport::of(hold, &api.daemon.health);
+    let floor = hold.limits().free_bytes_min;
+    let cache = current.engines.cache().map(|(cache, held_bytes_max)| {
         let counters = cache.counters();
         CacheReport {
             held_bytes: counters.held_bytes,
@@ -248,7 +264,7 @@ pub(super) fn overview(api: &Api) -> Overview {
             source_bytes: counters.source_bytes,
         }
     });
-    let sealers = now.logs.sealers.iter().map(|(job, output)| JobReport {
+    let sealers = current.logs.sealers.iter().map(|(job, output)| JobReport {
         name: format!(
             "the sealer of {}",
             output.known_plan().map_or_else(|| output.settings().name, |plan| plan.dataset.clone())
@@ -262,17 +278,17 @@ pub(super) fn overview(api: &Api) -> Overview {
         version: env!("CARGO_PKG_VERSION"),
         began_unix_ms: api.events.run,
         unix_ms: unix_ms(),
-        buckets: BucketReport::of(&now.engines.endpoint),
+        buckets: BucketReport::of(&current.engines.endpoint),
         full_in_ms,
         status,
         has_streams: api.streams().site().is_some(),
         tables: api.daemon.tables(),
-        engines: now.engines_url(),
+        engines: current.engines_url(),
         fetched_bytes: hold.totals().fetched_bytes,
         cache,
         leases: hold.leases().iter().map(LeaseReport::new).collect(),
-        // `/v1/log` reports why a log cannot be read.
-        log: now
+        // A log that cannot be read is omitted here. `/v1/log` reports the error.
+        log: current
             .logs
             .offered
             .as_ref()
@@ -282,8 +298,9 @@ pub(super) fn overview(api: &Api) -> Overview {
 }
 
 pub(super) fn sample(api: &Api) -> Sample {
-    let now = api.daemon.now();
-    let (hold, cache) = (&now.worker.hold, now.engines.cache().map(|(cache, _)| cache.counters()));
+    let current = api.daemon.now();
+    let hold = &current.worker.hold;
+    let cache = current.engines.cache().map(|(cache, _)| cache.counters());
     Sample {
         unix_ms: unix_ms(),
         fetched_bytes: hold.totals().fetched_bytes,

@@ -1,5 +1,5 @@
-//! The web page for people: static files in the program. They contain no data. `page.js` requests that from
-//! the API, as any program can.
+//! The web UI: static files embedded in the binary. They contain no data, so they need no authentication. `page.js`
+//! fetches the data from the public API.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
 
 use crate::server::http::reply::text;
 
-/// The page loads only its own files, and no other site can show it in a frame.
+/// Content Security Policy: the UI loads only its own files, and no other site can frame it.
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -39,13 +39,13 @@ const FILES: [(&str, &str, &[u8]); 21] = [
 ];
 
 pub(super) fn has(path: &str) -> bool {
-    FILES.iter().any(|(known, ..)| *known == path)
+    FILES.iter().any(|(file_path, ..)| *file_path == path)
 }
 
-/// Returns the page's file at this path, if there is one.
+/// Returns the static file at this path, if there is one.
 pub(super) fn file(path: &str) -> Option<Response<Body>> {
-    let (_, kind, content) = *FILES.iter().find(|(known, ..)| *known == path)?;
-    let mut answer = text(kind, Bytes::from_static(content));
-    answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    Some(answer)
+    let (_, media_type, content) = *FILES.iter().find(|(file_path, ..)| *file_path == path)?;
+    let mut response = text(media_type, Bytes::from_static(content));
+    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    Some(response)
 }

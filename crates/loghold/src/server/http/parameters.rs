@@ -1,4 +1,4 @@
-//! The types of parameters. Each reads its text as the command line does, and knows its schema. Pure.
+//! Types of query and path parameters. Each parses its string as the CLI does, and provides its JSON schema. No I/O.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::text::block_range::{parse_block, parse_block_range};
 use crate::text::id_prefix::IdPrefix;
 use crate::text::timestamp::parse_moment;
 
-/// Defines a parameter that a function reads from its text.
+/// Defines a newtype parameter from a parse function and an optional JSON schema (default: a string).
 macro_rules! parameter {
     ($name:ident($of:ty) = $parse:expr) => {
         parameter!($name($of) = $parse, { "type": "string" });
@@ -30,9 +30,9 @@ macro_rules! parameter {
         pub(super) struct $name(pub(super) $of);
 
         impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<$name, D::Error> {
-                let text = String::deserialize(from)?;
-                $parse(&text).map($name).map_err(|problem| D::Error::custom(format!("{text:?}: {problem}")))
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
+                let text = String::deserialize(deserializer)?;
+                $parse(&text).map($name).map_err(|error| D::Error::custom(format!("{text:?}: {error}")))
             }
         }
 
@@ -68,7 +68,7 @@ parameter!(Safety(Durability) = value_of::<Durability>);
 parameter!(Rule(Keep) = Keep::parse);
 parameter!(Batch(intake::Each) = str::parse::<intake::Each>);
 parameter!(Beginning(Start) = start);
-// An id, or a place such as `10.1797897430123456`.
+// A record id with its timeline, such as `10.1797897430123456`. `RecordParam` also accepts a bare id.
 parameter!(
     At(rtrans::Place) =
         |text: &str| text.parse().map_err(|_| "it is not what `as_of` says in an answer".to_owned())
@@ -79,15 +79,15 @@ parameter!(Record(RecordRef) = RecordRef::parse, { "type": ["integer", "string"]
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Nothing {}
 
-/// The position of a chunk in the list: dataset, first block, the block after the last, id.
+/// Pagination cursor of `/v1/chunks`: dataset, first block, end block (exclusive), chunk id.
 pub(super) type Place = (ChunkId, u64, u64, ChunkId);
 
-/// Returns whether a switch is on. It is off if it is not given.
+/// Returns the value of a boolean parameter. A missing parameter is false.
 pub(super) fn is_on(switch: Option<&Switch>) -> bool {
     switch.is_some_and(|switch| switch.0)
 }
 
-/// The name of a switch alone turns it on.
+/// Parses a boolean parameter. A name without a value, as in `?follow`, is true.
 pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "" | "true" | "yes" | "on" | "1" => Ok(true),
@@ -96,22 +96,26 @@ pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
     }
 }
 
-fn number<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String> {
-    let number = text.trim().parse().ok().filter(|number| (LEAST..=MOST).contains(number));
-    number.ok_or_else(|| format!("it is a number from {LEAST} to {MOST}"))
+fn number<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
+    let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
+    number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
 }
 
-fn small<const LEAST: u32, const MOST: u32>(text: &str) -> Result<u32, String> {
-    let number = text.trim().parse().ok().filter(|number| (LEAST..=MOST).contains(number));
-    number.ok_or_else(|| format!("it is a number from {LEAST} to {MOST}"))
+fn small<const MIN: u32, const MAX: u32>(text: &str) -> Result<u32, String> {
+    let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
+    number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
 }
 
-/// Both `none` and 0 stand for no limit.
+/// Parses a rate limit. Both `none` and 0 mean no limit.
 fn rate(text: &str) -> Result<Option<u64>, String> {
-    if text == "none" { Ok(None) } else { parse_rate(text).map(|rate| Some(rate).filter(|rate| *rate > 0)) }
+    if text == "none" {
+        return Ok(None);
+    }
+    let rate = parse_rate(text)?;
+    Ok((rate > 0).then_some(rate))
 }
 
-/// Parses one of the words that a command line takes for this type.
+/// Parses an enum value by the names that the CLI accepts, ignoring case.
 fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
     T::from_str(text, true).map_err(|_| {
         let values = T::value_variants().iter().filter_map(T::to_possible_value);
@@ -133,11 +137,11 @@ pub(super) fn show_place((dataset, start, end, id): &Place) -> String {
 }
 
 fn parse_place(text: &str) -> Result<Place, String> {
-    let place = || {
+    let cursor = || {
         let [dataset, start, end, id] = text.split('.').collect::<Vec<_>>().try_into().ok()?;
         Some((parse_hex_id(dataset)?, start.parse().ok()?, end.parse().ok()?, parse_hex_id(id)?))
     };
-    place().ok_or_else(|| "it is not the `next` of a page".to_owned())
+    cursor().ok_or_else(|| "it is not the `next` of a page".to_owned())
 }
 
 #[cfg(test)]
@@ -146,8 +150,8 @@ mod tests {
 
     #[test]
     fn the_next_of_a_page_is_read_back() {
-        let place = ([1; 32], 5, 9, [2; 32]);
-        assert_eq!(parse_place(&show_place(&place)), Ok(place));
+        let cursor = ([1; 32], 5, 9, [2; 32]);
+        assert_eq!(parse_place(&show_place(&cursor)), Ok(cursor));
         assert!(parse_place("x").is_err() && small::<1, 10>("0").is_err() && small::<1, 10>("11").is_err());
     }
 }

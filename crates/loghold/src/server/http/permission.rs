@@ -1,5 +1,5 @@
-//! Checks which clients may send requests: those with the token, or, if there is none, programs on this
-//! machine. Pure.
+//! Authentication: maps a request's bearer token to the permissions that authorization then checks. A server without
+//! tokens accepts only requests addressed to localhost. No I/O.
 
 use std::sync::Arc;
 
@@ -10,15 +10,16 @@ use crate::server::http::reply::Problem;
 use crate::server::rights::Rights;
 use crate::server::token::Tokens;
 
-/// Checks that a request comes from a permitted client, and not from a foreign web page. Such a page can let
-/// its own host name point to this machine, or have its reader's browser send requests. Probes need no token.
-/// Returns what the client may do.
+/// Authenticates a request, and returns the client's permissions for authorization.
+///
+/// Also rejects requests that a foreign web page triggers in a browser, by cross-site request forgery or DNS rebinding.
+/// Public paths (health probes and the static UI files) need no token.
 pub(super) fn expect_permitted(
     headers: &HeaderMap,
     tokens: Option<&Tokens>,
-    is_probe: bool,
+    is_public: bool,
 ) -> Result<Arc<Rights>, Problem> {
-    // A proxy may have judged the request by the other one of two values.
+    // Reject duplicate headers, because a proxy may have checked the other value.
     if let Some(name) =
         [HOST, ORIGIN, AUTHORIZATION].iter().find(|name| headers.get_all(*name).iter().count() > 1)
     {
@@ -26,27 +27,30 @@ pub(super) fn expect_permitted(
     }
     let host = header(headers, HOST).unwrap_or_default();
     let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
-    // A browser says where a request comes from, also without `Origin`, and whatever a proxy does to `Host`.
-    let is_foreign = match header(headers, "sec-fetch-site") {
+    // Prefer `Sec-Fetch-Site`: browsers send it even without `Origin`, and it is unaffected by a proxy that rewrites
+    // `Host`.
+    let is_cross_origin = match header(headers, "sec-fetch-site") {
         Some("same-origin") => false,
         Some("none") | None => {
             headers.contains_key(ORIGIN) && origin.is_none_or(|(_, origin)| origin != host)
         }
-        // A link may lead to the page, whose files have no data.
-        Some(_) => !(is_probe && header(headers, "sec-fetch-mode") == Some("navigate")),
+        // Cross-site navigation to a public path is allowed, so that links to the UI work. Its files contain no data.
+        Some(_) => !(is_public && header(headers, "sec-fetch-mode") == Some("navigate")),
     };
-    if is_foreign {
+    if is_cross_origin {
         return Err(Problem::new("other_origin", "pages of other addresses may not ask here"));
     }
-    match tokens.map(|tokens| tokens.rights(headers)) {
-        Some(Some(rights)) => Ok(rights),
-        Some(None) if is_probe => Ok(Arc::default()),
-        Some(None) => Err(Problem::new("no_token", "send the token, as `Authorization: Bearer TOKEN`")),
-        None if !is_this_machine(host) => {
+    let Some(tokens) = tokens else {
+        if !is_this_machine(host) {
             let detail = "only requests to localhost, 127.0.0.1 and [::1] are answered";
-            Err(Problem::new("other_host", detail))
+            return Err(Problem::new("other_host", detail));
         }
-        None => Ok(Rights::all()),
+        return Ok(Rights::all());
+    };
+    match tokens.rights(headers) {
+        Some(permissions) => Ok(permissions),
+        None if is_public => Ok(Arc::default()),
+        None => Err(Problem::new("no_token", "send the token, as `Authorization: Bearer TOKEN`")),
     }
 }
 
@@ -56,15 +60,15 @@ mod tests {
 
     use super::*;
 
-    fn code(headers: &[(HeaderName, &str)], token: Option<&str>, is_probe: bool) -> &'static str {
+    fn code(headers: &[(HeaderName, &str)], token: Option<&str>, is_public: bool) -> &'static str {
         let headers = headers.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect();
         let token = token.map(|token| Tokens::parse(token).unwrap());
-        expect_permitted(&headers, token.as_ref(), is_probe)
+        expect_permitted(&headers, token.as_ref(), is_public)
             .map_or_else(|problem| problem.code, |_| "permitted")
     }
 
     #[test]
-    fn pages_of_others_are_refused_by_either_header() {
+    fn cross_origin_requests_are_rejected_by_host_or_origin() {
         let here = || (HOST, "localhost:9700");
         assert_eq!(code(&[here()], None, false), "permitted");
         assert_eq!(code(&[(HOST, "evil.example")], None, true), "other_host");
@@ -77,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_browser_is_believed_where_its_request_comes_from() {
-        let asked = |site, mode, is_page| {
+        let request = |site, mode, is_page| {
             let names = ["sec-fetch-site", "sec-fetch-mode"].map(HeaderName::from_static);
             code(
                 &[(HOST, "localhost:9700"), (names[0].clone(), site), (names[1].clone(), mode)],
@@ -87,18 +91,22 @@ mod tests {
         };
         for site in ["cross-site", "same-site"] {
             let codes = [
-                asked(site, "no-cors", false),
-                asked(site, "navigate", false),
-                asked(site, "navigate", true),
+                request(site, "no-cors", false),
+                request(site, "navigate", false),
+                request(site, "navigate", true),
             ];
             assert_eq!(codes, ["other_origin", "other_origin", "permitted"], "{site}");
         }
-        assert_eq!([asked("none", "navigate", false), asked("same-origin", "cors", false)], ["permitted"; 2]);
+        assert_eq!(
+            [request("none", "navigate", false), request("same-origin", "cors", false)],
+            ["permitted"; 2]
+        );
     }
 
     #[test]
     fn the_token_is_needed_for_all_but_probes() {
-        let (host, token) = (|| (HOST, "worker.example"), Some("secret-secret-secret"));
+        let host = || (HOST, "worker.example");
+        let token = Some("secret-secret-secret");
         assert_eq!(code(&[host()], token, true), "permitted");
         assert_eq!(code(&[host()], token, false), "no_token");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `Process`: processor time, memory and open files of this process, under the names that dashboards expect.
+//! `ProcessMetrics`: CPU time, memory and open files of this process, under the standard Prometheus `process_*` names.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::server::http::metrics::{BYTES, SECONDS, Writer, gauge};
 
-/// Ticks per second in `/proc`. Linux always reports 100 to programs.
+/// Clock ticks per second in `/proc` (`USER_HZ`), which Linux fixes at 100.
 const TICKS: f64 = 100.0;
 
-/// Reports values from `/proc`. Those that cannot be read are left out.
+/// Collects metrics from `/proc`. Values that cannot be read are omitted.
 #[derive(Debug)]
 pub(super) struct Process;
 
@@ -21,35 +21,37 @@ impl Collector for Process {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut writer = Writer(encoder);
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-        let (stat, machine, status) =
-            (read("/proc/self/stat"), read("/proc/stat"), read("/proc/self/status"));
+        let stat = read("/proc/self/stat");
+        let system_stat = read("/proc/stat");
+        let status = read("/proc/self/status");
         let ticks = |field| ticks(&stat, field);
         if let Some((user, system)) = ticks(14).zip(ticks(15)) {
             let cpu = ConstCounter::new((user + system) / TICKS);
             writer.write(&[("cpu", "Processor time", SECONDS, &cpu)])?;
         }
-        let booted = machine.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
-        if let Some((booted, began)) = booted.zip(ticks(22)) {
+        let booted =
+            system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
+        if let Some((booted, started)) = booted.zip(ticks(22)) {
             let help = "When the program was started, in seconds since 1970";
-            writer.write(&[("start_time", help, SECONDS, &ConstGauge::new(booted + began / TICKS))])?;
+            writer.write(&[("start_time", help, SECONDS, &ConstGauge::new(booted + started / TICKS))])?;
         }
         let bytes = |field: &str| {
             let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"))?;
             Some(gauge(kib.trim().parse::<u64>().ok()? << 10))
         };
-        if let Some((resident, own)) = bytes("VmRSS:").zip(bytes("RssAnon:")) {
+        if let Some((resident, anonymous)) = bytes("VmRSS:").zip(bytes("RssAnon:")) {
             writer.write(&[
                 ("resident_memory", "Memory in use", BYTES, &resident),
                 (
                     "resident_memory_anon",
                     "The part of it that is no page cache; `--memory` bounds it",
                     BYTES,
-                    &own,
+                    &anonymous,
                 ),
             ])?;
         }
         if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-            // Listing the directory opens it too.
+            // Subtract the descriptor that the listing itself holds open.
             let open = gauge(files.count().saturating_sub(1) as u64);
             writer.write(&[("open_fds", "Open files and connections", None, &open)])?;
         }

@@ -1,6 +1,6 @@
-//! `Protocol`: whose API a request belongs to, which decides how its answer looks. Pure.
+//! `Protocol`: detects which API a request belongs to, and translates error responses into that API's format. No I/O.
 //!
-//! All routes refuse with a [`Problem`], so tokens, limits and the door need not know who asks.
+//! All routes fail with a [`Problem`], so authorization, limits and the write path are independent of the protocol.
 
 use axum::body::Body;
 use http_body_util::BodyExt;
@@ -18,11 +18,12 @@ use crate::server::http::reply::{JSON, Problem};
 pub(super) const GRPC: &str = "application/grpc";
 pub(super) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// gRPC's clients limit the size of headers, and a message may quote a request.
+/// Length limit of `grpc-message`. gRPC clients limit the header size, and an error message may quote the request.
 const MESSAGE_BYTES_MAX: usize = 500;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Shippers that ask `/` for the version of Elasticsearch, and need not say that they want JSON.
+/// `User-Agent` substrings of Elasticsearch clients and shippers. They request `/` for the version, and may not ask for
+/// JSON.
 const SHIPPERS: [&str; 6] = ["elastic", "opensearch", "logstash", "vector", "fluent", "rsyslog"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,20 +34,26 @@ pub(super) enum Protocol {
     Elastic,
 }
 
+/// The stream that an append is for, as far as the request path tells.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum AppendTarget<'p> {
+    Stream(&'p str),
+    /// The path names no stream of the native or OTLP API, as for the single log and for Elasticsearch requests.
+    Unknown,
+}
+
 impl Protocol {
     pub(super) fn of<B>(request: &Request<B>) -> Protocol {
-        let (path, kind) =
-            (request.uri().path(), || header(request.headers(), CONTENT_TYPE).unwrap_or_default());
+        let path = request.uri().path();
+        let content_type = || header(request.headers(), CONTENT_TYPE).unwrap_or_default();
         if path.starts_with("/v1/") {
-            // People who try a path with curl get their refusal as JSON.
-            let is_otlp = signal_at(path).is_some();
-            return if is_otlp {
-                Protocol::Otlp(Encoding::parse(kind()).unwrap_or(Encoding::Json))
-            } else {
-                Protocol::Own
-            };
+            if signal_at(path).is_none() {
+                return Protocol::Own;
+            }
+            // An unknown media type falls back to JSON, so that someone who tries the path with curl can read the error.
+            return Protocol::Otlp(Encoding::parse(content_type()).unwrap_or(Encoding::Json));
         }
-        if kind().starts_with(GRPC) {
+        if content_type().starts_with(GRPC) {
             return Protocol::Grpc;
         }
         let is_elastic = match path.split('/').nth(2) {
@@ -62,8 +69,8 @@ impl Protocol {
         if is_elastic { Protocol::Elastic } else { Protocol::Own }
     }
 
-    /// Returns the stream that a request appends to, if it is an append. The name is empty if the path does not say it.
-    pub(super) fn appended_to<'p>(self, method: &Method, path: &'p str) -> Option<&'p str> {
+    /// Returns the target stream if the request is an append, for counting rejected appends.
+    pub(super) fn appended_to<'p>(self, method: &Method, path: &'p str) -> Option<AppendTarget<'p>> {
         let is_append = match self {
             Protocol::Own => method == Method::POST && path.ends_with("/records"),
             Protocol::Otlp(_) | Protocol::Grpc => method == Method::POST,
@@ -72,16 +79,17 @@ impl Protocol {
                     && path.split('/').any(|part| ["_bulk", "_doc", "_create", "events"].contains(&part))
             }
         };
-        is_append.then(|| {
-            let named = path.strip_prefix("/v1/streams/").and_then(|rest| rest.split('/').next());
-            let signal =
-                Signal::ALL.into_iter().find(|signal| [signal.path(), signal.grpc_path()].contains(&path));
-            named.or(signal.map(Signal::stream)).unwrap_or_default()
-        })
+        if !is_append {
+            return None;
+        }
+        let named = path.strip_prefix("/v1/streams/").and_then(|rest| rest.split('/').next());
+        let signal =
+            Signal::ALL.into_iter().find(|signal| [signal.path(), signal.grpc_path()].contains(&path));
+        Some(named.or(signal.map(Signal::stream)).map_or(AppendTarget::Unknown, AppendTarget::Stream))
     }
 
-    /// HTTP/2 is only for the short answers of OTLP. A long one could keep its memory from others, because the server cannot
-    /// see that its client reads nothing.
+    /// Rejects HTTP/2 for everything but OTLP, whose responses are short. Over HTTP/2 the server cannot detect a client
+    /// that has stopped reading, so a long response could hold its memory indefinitely.
     pub(super) fn expect_spoken(self, version: Version) -> Result<(), Problem> {
         if version == Version::HTTP_2 && matches!(self, Protocol::Own | Protocol::Elastic) {
             return Err(Problem::invalid("only OTLP is served over HTTP/2: use HTTP/1.1"));
@@ -89,63 +97,58 @@ impl Protocol {
         Ok(())
     }
 
-    /// Gives an answer the form that its client expects. One that another daemon has translated stays the same.
-    pub(super) fn translate(self, mut answer: Response<Body>, version: Version) -> Response<Body> {
+    /// Converts a response into the format that the protocol's clients expect. A proxied response that the owner has
+    /// already translated is not translated again.
+    pub(super) fn translate(self, mut response: Response<Body>, version: Version) -> Response<Body> {
         if self == Protocol::Own {
-            return answer;
+            return response;
         }
-        let problem = answer.extensions_mut().remove::<Problem>();
-        let (mut head, mut body) = answer.into_parts();
+        let problem = response.extensions_mut().remove::<Problem>();
+        let (mut head, mut body) = response.into_parts();
         if problem.is_some() {
             head.headers.remove(CONTENT_LENGTH);
         }
         let is_success = header(&head.headers, GRPC_STATUS) == Some("0");
-        let mut put = |name, value| head.headers.insert(name, HeaderValue::from_static(value));
+        let mut set_header = |name, value| head.headers.insert(name, HeaderValue::from_static(value));
         match (self, problem) {
             (Protocol::Otlp(encoding), Some(problem)) => {
-                put(CONTENT_TYPE, encoding.media_type());
+                set_header(CONTENT_TYPE, encoding.media_type());
                 body = otlp::failure(encoding, problem.status, &problem.message()).into();
             }
             (Protocol::Grpc, Some(problem)) => {
-                put(CONTENT_TYPE, GRPC);
-                put(HeaderName::from_static("grpc-accept-encoding"), "identity,gzip,zstd,deflate");
+                set_header(CONTENT_TYPE, GRPC);
+                set_header(HeaderName::from_static("grpc-accept-encoding"), "identity,gzip,zstd,deflate");
                 let message = if problem.status == 404 {
                     "only the three services of OTLP are here".to_owned()
                 } else {
                     problem.message()
                 };
-                let message = utf8_percent_encode(
-                    message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX)).0,
-                    ESCAPED,
-                );
-                head.headers.extend(
-                    message
-                        .to_string()
-                        .parse()
-                        .ok()
-                        .map(|message| (HeaderName::from_static("grpc-message"), message)),
-                );
+                let (message, _) = message.split_at(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+                if let Ok(message) = utf8_percent_encode(message, ESCAPED).to_string().parse() {
+                    head.headers.append(HeaderName::from_static("grpc-message"), message);
+                }
                 head.headers.insert(GRPC_STATUS, u16::from(otlp::grpc::code_of(problem.status)).into());
-                (head.status, body) = (StatusCode::OK, Body::empty());
+                head.status = StatusCode::OK;
+                body = Body::empty();
             }
-            // The status of a success follows the message. Between daemons it is a header.
+            // gRPC sends the success status as a trailer. Between a standby and the owner (HTTP/1.1) it stays a header.
             (Protocol::Grpc, None) if version == Version::HTTP_2 && is_success => {
-                let trailers: HeaderMap = head
-                    .headers
-                    .remove(GRPC_STATUS)
-                    .map(|status| (GRPC_STATUS, status))
-                    .into_iter()
-                    .collect();
+                let mut trailers = HeaderMap::new();
+                if let Some(status) = head.headers.remove(GRPC_STATUS) {
+                    trailers.insert(GRPC_STATUS, status);
+                }
                 head.headers.remove(CONTENT_LENGTH);
                 body = Body::new(body.with_trailers(std::future::ready(Some(Ok(trailers)))));
             }
             (Protocol::Elastic, problem) => {
-                put(HeaderName::from_static("x-elastic-product"), "Elasticsearch");
+                set_header(HeaderName::from_static("x-elastic-product"), "Elasticsearch");
                 if let Some(problem) = problem {
-                    put(CONTENT_TYPE, JSON);
-                    // libcurl and Java send a password only after this challenge.
-                    (problem.status == 401).then(|| put(WWW_AUTHENTICATE, "Basic realm=\"loghold\""));
-                    // Clients show the reason of the first cause.
+                    set_header(CONTENT_TYPE, JSON);
+                    // libcurl and Java clients send Basic credentials only after this challenge.
+                    if problem.status == 401 {
+                        set_header(WWW_AUTHENTICATE, "Basic realm=\"loghold\"");
+                    }
+                    // Elasticsearch clients display the reason of the first `root_cause`.
                     let cause = elastic_error(&problem);
                     let error = json!({ "type": cause.get("type"), "reason": cause.get("reason"), "root_cause": [cause] });
                     body = json!({ "error": error, "status": problem.status }).to_string().into();
@@ -157,7 +160,7 @@ impl Protocol {
     }
 }
 
-/// Returns a refusal as Elasticsearch has it, for a request or for one of its items.
+/// Returns the Elasticsearch error object for a rejected request or bulk item.
 pub(super) fn elastic_error(problem: &Problem) -> Value {
     let kind = match problem.status {
         401 | 403 => "security_exception",
@@ -173,20 +176,25 @@ pub(super) fn elastic_error(problem: &Problem) -> Value {
     json!({ "type": kind, "reason": reason })
 }
 
+/// Returns the OTLP signal of an OTLP/HTTP path, which may be nested under `/v1/streams/{stream}`.
 pub(super) fn signal_at(path: &str) -> Option<Signal> {
     let below = path.strip_prefix("/v1/streams/").and_then(|rest| rest.get(rest.find('/')?..));
     Signal::ALL.into_iter().find(|signal| signal.path() == below.unwrap_or(path))
 }
 
-/// Returns whether the sender names itself as a client of Elasticsearch. Only such a one means an index by a path of one word.
+/// Returns whether `User-Agent` identifies an Elasticsearch client. Only for such a client is a single-segment path an
+/// index name.
 pub(super) fn is_of_client(headers: &HeaderMap) -> bool {
     let agent = header(headers, USER_AGENT).unwrap_or_default().to_ascii_lowercase();
     SHIPPERS.iter().any(|name| agent.contains(name))
 }
 
-/// The same path has the web page, which browsers and curl keep getting.
+/// Returns whether a request for `/` wants the Elasticsearch version document. Browsers and curl get the web UI at the
+/// same path.
 fn wants_version(headers: &HeaderMap) -> bool {
-    let [accept, kind] =
-        [ACCEPT, CONTENT_TYPE].map(|name| header(headers, name).unwrap_or_default().to_ascii_lowercase());
-    !accept.contains("html") && (accept.contains("json") || kind.contains("json") || is_of_client(headers))
+    let lowercase = |name: HeaderName| header(headers, name).unwrap_or_default().to_ascii_lowercase();
+    let accept = lowercase(ACCEPT);
+    let content_type = lowercase(CONTENT_TYPE);
+    !accept.contains("html")
+        && (accept.contains("json") || content_type.contains("json") || is_of_client(headers))
 }

@@ -1,4 +1,4 @@
-//! `POST /v1/query`: takes SQL, and streams the answer of the engine.
+//! `POST /v1/query`: runs SQL, and streams the result from the query engine.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use crate::server::query::{Piece, Tables};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// So much of an answer is held back, so that most failures can still choose its status.
+/// How much of a result is buffered before the response starts, so that most failures can still set the HTTP status.
 const HELD_BYTES: usize = 512 << 10;
 
 #[derive(Deserialize)]
@@ -38,69 +38,73 @@ pub(super) async fn answer(
     _: Nothing,
 ) -> Result<Response<Body>, Problem> {
     let format = format_of(&headers)?;
-    let (body, _share) = unpacked(&api, &headers, body, BODY_BYTES_MAX).await?;
-    let daemon = &api.daemon;
-    let tables = Tables::new((&daemon.streams, &daemon.catalog), now.engines.files(), sender.rights);
-    // The query takes the place of the body in its memory reservation.
+    let (body, _reservation) = unpacked(&api, &headers, body, BODY_BYTES_MAX).await?;
+    let server = &api.daemon;
+    let tables = Tables::new((&server.streams, &server.catalog), now.engines.files(), sender.rights);
+    // The parsed query replaces the body within the same memory reservation.
     let query = query_in(&body, format)?;
     drop(body);
-    let mut pieces = daemon.queries.begin(query, tables, daemon.running());
-    let (kind, mut first) = (
-        if matches!(format, Format::Csv | Format::Sheet) {
-            "text/csv; charset=utf-8"
-        } else {
-            media_type(format)
-        },
-        Vec::new(),
-    );
+    let mut frames = server.queries.begin(query, tables, server.running());
+    let content_type = if matches!(format, Format::Csv | Format::Sheet) {
+        "text/csv; charset=utf-8"
+    } else {
+        media_type(format)
+    };
+    let mut first = Vec::new();
     let first = loop {
-        let Some(piece) = next(&mut pieces).await? else {
-            return Ok(text(kind, within(&daemon.budget.answers, first.into())?));
+        let Some(frame) = next(&mut frames).await? else {
+            return Ok(text(content_type, within(&server.budget.answers, first.into())?));
         };
-        first.extend_from_slice(&piece);
+        first.extend_from_slice(&frame);
         if first.len() >= HELD_BYTES {
-            break holding(first.into(), piece);
+            break holding(first.into(), frame);
         }
     };
-    let rest = stream::unfold(Some(pieces), move |pieces| async move {
-        let Some(mut pieces) = pieces else { return Some((Err(break_off().await), None)) };
-        match next(&mut pieces).await {
-            Ok(piece) => Some((Ok(piece?), Some(pieces))),
-            Err(fault) => Some((Ok(last_words(format, &fault)), None)),
+    let rest = stream::unfold(Some(frames), move |frames| async move {
+        let Some(mut frames) = frames else { return Some((Err(break_off().await), None)) };
+        match next(&mut frames).await {
+            Ok(frame) => Some((Ok(frame?), Some(frames))),
+            Err(error) => Some((Ok(last_words(format, &error)), None)),
         }
     });
-    Ok(streamed(kind, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
+    Ok(streamed(content_type, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
-async fn next(pieces: &mut Receiver<Piece>) -> Piece {
-    pieces.recv().await.unwrap_or_else(|| Err(Fault::new(Cause::Busy, "the daemon is stopping")))
+async fn next(frames: &mut Receiver<Piece>) -> Piece {
+    frames.recv().await.unwrap_or_else(|| Err(Fault::new(Cause::Busy, "the daemon is stopping")))
 }
 
-fn last_words(format: Format, fault: &Fault) -> Bytes {
-    let reason = [Some(&fault.what), fault.hint.as_ref()]
-        .into_iter()
-        .flatten()
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join("; ");
-    let message: &[u8] = if format == Format::Arrow { b"\xff\xff\xff\xff\0\0\x01\0" } else { b"" };
-    [message, BROKEN_OFF.as_bytes(), reason.replace(['"', '\n'], "'").as_bytes()].concat().into()
+/// Returns the final bytes of a response whose query failed after the status was sent. They carry the reason, and make
+/// the body unparseable, so that no client mistakes a partial result for a complete one.
+fn last_words(format: Format, error: &Fault) -> Bytes {
+    let reason = match &error.hint {
+        Some(hint) => [error.what.as_str(), hint].join("; "),
+        None => error.what.clone(),
+    };
+    // For Arrow IPC, announce a message that is longer than the bytes that follow.
+    let prefix: &[u8] = if format == Format::Arrow { b"\xff\xff\xff\xff\0\0\x01\0" } else { b"" };
+    [prefix, BROKEN_OFF.as_bytes(), reason.replace(['"', '\n'], "'").as_bytes()].concat().into()
 }
 
+/// Content negotiation: chooses the result format from `Accept`. The default is NDJSON.
 fn format_of(headers: &HeaderMap) -> Result<Format, Problem> {
-    let named = |kind: &String| match kind.as_str() {
+    let format_for = |name: &String| match name.as_str() {
         "*/*" | "application/*" => Some(Format::Lines),
         "text/*" => Some(Format::Csv),
-        kind => FORMATS.iter().find(|(known, _)| *known == kind).map(|(_, format)| *format),
+        name => FORMATS.iter().find(|(candidate, _)| *candidate == name).map(|(_, format)| *format),
     };
     let accepted = accepted(headers);
-    accepted.iter().find_map(named).or(accepted.is_empty().then_some(Format::Lines)).ok_or_else(|| {
+    if accepted.is_empty() {
+        return Ok(Format::Lines);
+    }
+    accepted.iter().find_map(format_for).ok_or_else(|| {
         let all = [Format::Lines, Format::Json, Format::Csv, Format::Arrow, Format::Parquet].map(media_type);
         Problem::new("not_acceptable", format!("an answer is one of {}", all.join(", ")))
     })
 }
 
-/// No SQL begins with a brace, so the body itself says which form it has. `curl -d` calls both a form.
+/// Parses a body of plain SQL or JSON. No SQL starts with a brace, so the first character decides. `Content-Type` is
+/// ignored, because `curl -d` labels both as a form.
 fn query_in(body: &[u8], format: Format) -> Result<Query, Problem> {
     let body = str::from_utf8(body)
         .map_err(|_| Problem::invalid("the query is not UTF-8"))?
@@ -108,13 +112,13 @@ fn query_in(body: &[u8], format: Format) -> Result<Query, Problem> {
     if !body.trim_start().starts_with('{') {
         return Ok(Query { sql: body.to_owned(), parameters: None, format });
     }
-    let unread = |error: serde_json::Error| {
+    let invalid_body = |error: serde_json::Error| {
         Problem::invalid(format!("the body is no query: {error}"))
             .hint(r#"send SQL, or {"sql": "… $1 …", "parameters": [7]}"#)
     };
-    let Asked { sql, parameters } = serde_json::from_str(body).map_err(unread)?;
+    let Asked { sql, parameters } = serde_json::from_str(body).map_err(invalid_body)?;
     if parameters.as_ref().is_some_and(|json| !json.get().starts_with(['[', '{'])) {
-        return Err(unread(serde::de::Error::custom("the parameters must be an array or an object")));
+        return Err(invalid_body(serde::de::Error::custom("the parameters must be an array or an object")));
     }
     Ok(Query { sql, parameters, format })
 }

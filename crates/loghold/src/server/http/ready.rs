@@ -1,4 +1,5 @@
-//! `/readyz`: whether queries can be sent here, and if not, why. `/livez`: whether the program answers.
+//! Health probes. `/livez` (liveness) shows that the process responds. `/readyz` (readiness) shows whether it can serve
+//! queries, and if not, why.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ use crate::server::http::parameters::{Switch, is_on};
 use crate::server::http::reply::{Problem, text};
 use crate::server::rights::Scope;
 
-/// The conditions under which the daemon fails all its clients, or all producers. One table that fails is not
-/// among them, because the others can still be read.
+/// The health conditions that fail readiness, because they affect all clients or all producers. A single failing table
+/// does not, because the other tables can still be read.
 const NOT_READY: [&str; 4] = ["log_away", "log_failed", "namespace_lost", "certificate_ended"];
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -28,58 +29,74 @@ pub(super) struct Probing {
 }
 
 pub(super) fn live(call: Call, _: Probing) -> std::future::Ready<Result<Response<Body>, Problem>> {
-    let mut answer = text("text/plain", "ok\n");
-    if call.headers.contains_key(FORWARDED) {
-        answer
-            .headers_mut()
-            .extend(call.api.streams().owner_id().and_then(|id| Some((OWNER, id.parse().ok()?))));
+    let mut response = text("text/plain", "ok\n");
+    // A standby probes with this header, and learns from the owner id whether it has reached the current owner.
+    if call.headers.contains_key(FORWARDED)
+        && let Some(owner_id) = call.api.streams().owner_id()
+        && let Ok(owner_id) = owner_id.parse()
+    {
+        response.headers_mut().insert(OWNER, owner_id);
     }
-    std::future::ready(Ok(answer))
+    std::future::ready(Ok(response))
 }
 
-pub(super) fn ready(call: &Call, probing: Probing) -> Result<Response<Body>, Problem> {
-    let (worker, is_verbose) = (&call.now.worker, is_on(probing.verbose.as_ref()));
+pub(super) fn ready(call: &Call, params: Probing) -> Result<Response<Body>, Problem> {
+    let worker = &call.now.worker;
+    let is_verbose = is_on(params.verbose.as_ref());
     let hold = &worker.hold;
     let mut checks = checks(hold.wait_looked(Duration::ZERO), &hold.data_dirs(), &worker.away);
-    let mut troubles = call.api.daemon.health.troubles(hold);
-    // Anybody may ask, and the details may name streams.
+    let mut conditions = call.api.daemon.health.troubles(hold);
+    // The probe needs no token, and details may reveal stream names, so they require the `monitor` scope.
     if !call.sender.rights.has(Scope::Monitor) {
-        troubles.iter_mut().for_each(Trouble::hide_details);
+        conditions.iter_mut().for_each(Trouble::hide_details);
     }
-    let grave = troubles.iter().filter(|trouble| NOT_READY.contains(&&*trouble.code));
-    checks.extend(grave.map(|trouble| (trouble.code.to_string(), Some(trouble.what.clone()))));
-    let is_ready = checks.iter().all(|(_, problem)| problem.is_none());
-    let lines = checks.iter().filter_map(|(what, problem)| match problem {
-        Some(problem) => Some(format!("[-] {what}: {problem}")),
-        None => is_verbose.then(|| format!("[+] {what}")),
-    });
-    troubles.retain(|_| is_verbose);
-    let troubles = troubles.iter().map(|trouble| format!("[!] {trouble}"));
+    for condition in &conditions {
+        if NOT_READY.contains(&&*condition.code) {
+            checks.push(Check { name: condition.code.to_string(), failure: Some(condition.what.clone()) });
+        }
+    }
+    let is_ready = checks.iter().all(|check| check.failure.is_none());
+    let mut lines = Vec::new();
+    for Check { name, failure } in &checks {
+        match failure {
+            Some(failure) => lines.push(format!("[-] {name}: {failure}")),
+            None if is_verbose => lines.push(format!("[+] {name}")),
+            None => {}
+        }
+    }
+    if is_verbose {
+        lines.extend(conditions.iter().map(|condition| format!("[!] {condition}")));
+    }
     let verdict = if is_ready { "ready" } else { "not ready" };
-    let lines = lines.chain(troubles).chain([verdict.to_owned(), String::new()]);
-    let mut answer = text("text/plain", lines.collect::<Vec<_>>().join("\n"));
+    lines.push(verdict.to_owned());
+    let mut response = text("text/plain", lines.join("\n") + "\n");
     if !is_ready {
-        *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
-    Ok(answer)
+    Ok(response)
 }
 
-/// A condition, and the reason if it is not met.
-type Check = (String, Option<String>);
+/// The result of one readiness check.
+#[derive(Debug, PartialEq, Eq)]
+struct Check {
+    name: String,
+    /// The reason, if the check failed.
+    failure: Option<String>,
+}
 
-/// Returns the conditions for being ready. A full disk and a failing source are not among them, because queries
-/// can still read what is here.
-fn checks(is_looked_through: bool, dirs: &[DataDirStatus], away: &[AwayDir]) -> Vec<Check> {
-    let looking = || "the data directories are still looked through".to_owned();
-    let mut checks = vec![("chunks are known".to_owned(), (!is_looked_through).then(looking))];
-    checks.extend(dirs.iter().map(|dir| {
-        let failed = dir.paused.as_ref().filter(|_| dir.until_restart);
-        (format!("data directory {}", dir.path.display()), failed.cloned())
-    }));
-    checks.extend(away.iter().map(|away| {
-        let problem = format!("its disk is not mounted at {}", away.mount.display());
-        (format!("data directory {}", away.dir.display()), Some(problem))
-    }));
+/// Returns the readiness checks of the hold (the chunk cache). A full disk and a failing source do not fail readiness,
+/// because queries can still read the local chunks.
+fn checks(is_scanned: bool, dirs: &[DataDirStatus], unmounted: &[AwayDir]) -> Vec<Check> {
+    let scanning = (!is_scanned).then(|| "the data directories are still looked through".to_owned());
+    let mut checks = vec![Check { name: "chunks are known".to_owned(), failure: scanning }];
+    for dir in dirs {
+        let failure = if dir.until_restart { dir.paused.clone() } else { None };
+        checks.push(Check { name: format!("data directory {}", dir.path.display()), failure });
+    }
+    for dir in unmounted {
+        let failure = format!("its disk is not mounted at {}", dir.mount.display());
+        checks.push(Check { name: format!("data directory {}", dir.dir.display()), failure: Some(failure) });
+    }
     checks
 }
 
@@ -98,13 +115,15 @@ mod tests {
             paused: paused.map(str::to_owned),
             until_restart,
         };
-        let is_ready =
-            |checks: Vec<(String, Option<String>)>| checks.iter().all(|(_, problem)| problem.is_none());
+        let is_ready = |checks: Vec<Check>| checks.iter().all(|check| check.failure.is_none());
         assert!(is_ready(checks(true, &[dir(None, false), dir(Some("no room"), false)], &[])));
         assert!(!is_ready(checks(false, &[], &[])));
         let failed = checks(true, &[dir(Some("a sync failed"), true)], &[]);
-        assert_eq!(failed[1], ("data directory /srv".to_owned(), Some("a sync failed".to_owned())));
-        let away = AwayDir { dir: "/mnt/2/hold".into(), mount: "/mnt/2".into() };
-        assert!(!is_ready(checks(true, &[dir(None, false)], &[away])));
+        assert_eq!(
+            failed[1],
+            Check { name: "data directory /srv".to_owned(), failure: Some("a sync failed".to_owned()) }
+        );
+        let unmounted = AwayDir { dir: "/mnt/2/hold".into(), mount: "/mnt/2".into() };
+        assert!(!is_ready(checks(true, &[dir(None, false)], &[unmounted])));
     }
 }

@@ -1,5 +1,5 @@
-//! Generates three pages of `docs/reference` from the code. `LOGHOLD_WRITE=1 cargo test -p loghold reference` updates
-//! them.
+//! Checks that the generated pages of `docs/reference` (settings, metrics, error codes) match the code.
+//! `LOGHOLD_WRITE=1 cargo test -p loghold reference` regenerates them.
 
 use std::path::Path;
 
@@ -61,9 +61,9 @@ fn settings() -> String {
             arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>();
         let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        let of_streams = STREAM_DEFAULTS.iter().find(|(name, _)| Some(*name) == arg.get_long());
+        let stream_default = STREAM_DEFAULTS.iter().find(|(name, _)| Some(*name) == arg.get_long());
         let default = if arg.get_action().takes_values() { default.join(", ") } else { String::new() };
-        let default = of_streams.map_or(default, |(_, value)| (*value).to_owned());
+        let default = stream_default.map_or(default, |(_, value)| (*value).to_owned());
         row(&[code(arg.get_long().unwrap_or_default()), code(&variable), code(&default), help])
     };
     let mut rows: Vec<String> = args.filter(is_setting).map(text).collect();
@@ -118,7 +118,7 @@ fn the_reference_says_what_the_code_does() {
         if std::env::var_os("LOGHOLD_WRITE").is_some() {
             std::fs::write(&page, &text).unwrap();
         }
-        let there = std::fs::read_to_string(&page).unwrap_or_default();
-        assert!(there == text, "{name}.md is outdated: LOGHOLD_WRITE=1 cargo test -p loghold reference");
+        let on_disk = std::fs::read_to_string(&page).unwrap_or_default();
+        assert!(on_disk == text, "{name}.md is outdated: LOGHOLD_WRITE=1 cargo test -p loghold reference");
     }
 }

@@ -1,5 +1,5 @@
-//! Responses, and [`Problem`]: why a request is refused, in the format of RFC 9457. Programs read `status`
-//! and `code`. The rest is for people.
+//! Response types, and [`Problem`]: the RFC 9457 error body. Clients should branch on `status` and `code`. The other
+//! fields are for humans.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -17,14 +17,14 @@ pub(super) const LINES: &str = "application/x-ndjson";
 pub(super) const EVENTS: &str = "text/event-stream";
 pub(super) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// For clients that do not ask for [`OPEN_METRICS`].
+/// The classic Prometheus text format, for clients that do not accept [`OPEN_METRICS`].
 pub(super) const PLAIN_METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a route answers with, and how the description of the API shows it.
+/// The return type of a handler: converts into a response, and provides its status and schema for `OpenAPI`.
 pub(super) trait Reply: Send + 'static {
     const STATUS: StatusCode = StatusCode::OK;
 
-    /// Returns the schema, if the answer is JSON.
+    /// Returns the schema of a JSON response.
     fn schema(_: &mut SchemaGenerator) -> Option<Schema> {
         None
     }
@@ -34,7 +34,7 @@ pub(super) trait Reply: Send + 'static {
 
 pub(super) struct Json<T>(pub(super) T);
 
-/// JSON about something that the request has made.
+/// A JSON response with the status 201 Created.
 pub(super) struct Created<T>(pub(super) T);
 
 impl Reply for Response<Body> {
@@ -61,42 +61,46 @@ impl<T: Serialize + JsonSchema + Send + 'static> Reply for Created<T> {
     }
 
     fn response(self) -> Response<Body> {
-        // People make things with curl, whose next prompt would begin within this line.
+        // End with a newline, so that the shell prompt after a curl command starts on its own line.
         let mut line = json_of(&self.0);
         line.push(b'\n');
-        let mut answer = text(JSON, line);
-        *answer.status_mut() = StatusCode::CREATED;
-        answer
+        let mut response = text(JSON, line);
+        *response.status_mut() = StatusCode::CREATED;
+        response
     }
 }
 
 fn json_of(value: &impl Serialize) -> Vec<u8> {
-    // Most answers fit into this, and growing a buffer takes the allocator's lock.
+    // Most responses fit into this capacity, which avoids reallocations that take the allocator's lock.
     let mut json = Vec::with_capacity(512);
-    serde_json::to_writer(&mut json, value).map(|()| json).unwrap_or_default()
+    match serde_json::to_writer(&mut json, value) {
+        Ok(()) => json,
+        Err(_) => Vec::new(),
+    }
 }
 
-pub(super) fn text(kind: &'static str, text: impl Into<Bytes>) -> Response<Body> {
-    of_kind(kind, Body::from(text.into()))
+pub(super) fn text(media_type: &'static str, text: impl Into<Bytes>) -> Response<Body> {
+    of_kind(media_type, Body::from(text.into()))
 }
 
-/// Returns an answer that comes piece by piece, and that nginx must not hold back.
-pub(super) fn streamed(kind: &'static str, body: Body) -> Response<Body> {
-    let mut answer = of_kind(kind, body);
-    answer.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    answer
+/// Returns a streaming response, with proxy buffering disabled for nginx.
+pub(super) fn streamed(media_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = of_kind(media_type, body);
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
 }
 
-/// Returns the end of such an answer that must not look complete. Its last words get a moment to reach the socket first.
+/// Returns the error that aborts a streaming response, so that it cannot look complete. Waits briefly first, so that
+/// the bytes already queued reach the socket.
 pub(super) async fn break_off() -> std::io::Error {
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     std::io::Error::other("the answer is incomplete")
 }
 
-fn of_kind(kind: &'static str, body: Body) -> Response<Body> {
-    let mut answer = Response::new(body);
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    answer
+fn of_kind(media_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -116,16 +120,16 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// `code` is one of [`CODES`].
+    /// `code` must be one of [`CODES`], which supplies the status and the title.
     pub(super) fn new(code: &'static str, detail: impl Into<String>) -> Problem {
-        let known = CODES.iter().find(|(known, ..)| *known == code);
-        debug_assert!(known.is_some(), "{code} has no status");
+        let entry = CODES.iter().find(|(name, ..)| *name == code);
+        debug_assert!(entry.is_some(), "{code} has no status");
         let (status, title) =
-            known.map_or((500, "The operation failed"), |(_, status, _, title)| (*status, *title));
+            entry.map_or((500, "The operation failed"), |(_, status, _, title)| (*status, *title));
         Problem { title, status, code, detail: detail.into(), hint: None, place: None, allow: None }
     }
 
-    /// `methods` are joined by "and".
+    /// Returns a 405 error. `methods` lists the allowed methods, joined by "and".
     pub(super) fn no_method(methods: &str, detail: String) -> Problem {
         Problem { allow: Some(methods.replace(" and ", ", ")), ..Problem::new("no_method", detail) }
     }
@@ -134,9 +138,12 @@ impl Problem {
         Problem { hint: Some(hint.into()), ..self }
     }
 
-    /// Returns all that it says to people, for a protocol that has one text.
+    /// Returns the detail and the hint as one string, for protocols with a single message field.
     pub(super) fn message(&self) -> String {
-        self.hint.as_ref().map_or_else(|| self.detail.clone(), |hint| format!("{}; {hint}", self.detail))
+        match &self.hint {
+            Some(hint) => format!("{}; {hint}", self.detail),
+            None => self.detail.clone(),
+        }
     }
 
     pub(super) fn no_log() -> Problem {
@@ -147,46 +154,48 @@ impl Problem {
         Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them")
     }
 
-    /// Returns the same as a 503 if the request may succeed later, because shippers send nothing else again.
+    /// Converts a transient error into a 503, because log shippers drop their data on statuses that they do not retry.
     pub(super) fn passing(self) -> Problem {
-        let may_pass = self.status >= 500 || matches!(self.code, "locked" | "too_slow" | "not_found");
-        if may_pass { Problem { hint: self.hint, ..Problem::new("busy", self.detail) } } else { self }
+        let is_transient = self.status >= 500 || matches!(self.code, "locked" | "too_slow" | "not_found");
+        if is_transient { Problem { hint: self.hint, ..Problem::new("busy", self.detail) } } else { self }
     }
 
-    pub(super) fn contradiction(one: &str, other: &str) -> Problem {
-        Problem::invalid(format!("{one} and {other} contradict each other: give only one of them"))
+    pub(super) fn contradiction(first: &str, second: &str) -> Problem {
+        Problem::invalid(format!("{first} and {second} contradict each other: give only one of them"))
     }
 
-    /// Returns the refusal of an argument that cannot be read.
+    /// Returns the error for an invalid request.
     pub(super) fn invalid(detail: impl Into<String>) -> Problem {
         Problem::new("invalid", detail)
     }
 
     pub(super) fn response(&self) -> Response<Body> {
-        let mut answer = text("application/problem+json", serde_json::to_string(self).unwrap_or_default());
-        *answer.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = text("application/problem+json", serde_json::to_string(self).unwrap_or_default());
+        *response.status_mut() =
+            StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if let Some(Ok(methods)) = self.allow.as_deref().map(HeaderValue::from_str) {
-            answer.headers_mut().insert(ALLOW, methods);
+            response.headers_mut().insert(ALLOW, methods);
         }
-        if answer.status() == StatusCode::SERVICE_UNAVAILABLE {
-            answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        // The router counts refused appends by it.
-        answer.extensions_mut().insert(self.clone());
-        answer
+        // The router reads this extension to count rejected appends, and to translate the error for other protocols.
+        response.extensions_mut().insert(self.clone());
+        response
     }
 }
 
+/// Memory backpressure reaches the client as a 503 with `Retry-After`.
 impl From<budget::Busy> for Problem {
-    fn from(busy: budget::Busy) -> Problem {
-        Problem::new("busy", busy.to_string())
+    fn from(error: budget::Busy) -> Problem {
+        Problem::new("busy", error.to_string())
     }
 }
 
 impl From<query_wire::Fault> for Problem {
-    fn from(fault: query_wire::Fault) -> Problem {
+    fn from(error: query_wire::Fault) -> Problem {
         use query_wire::Cause;
-        let code = match fault.cause {
+        let code = match error.cause {
             Cause::Query => "invalid",
             Cause::NoTable => "not_found",
             Cause::Memory => "too_much_memory",
@@ -195,9 +204,9 @@ impl From<query_wire::Fault> for Problem {
             Cause::Table => "source_fails",
             Cause::Engine => "error",
         };
-        let at = fault.place.map(|(line, column)| format!(" (line {line}, column {column})"));
-        let detail = without_passwords(&fault.what).into_owned() + &at.unwrap_or_default();
-        Problem { hint: fault.hint, place: fault.place.map(Box::new), ..Problem::new(code, detail) }
+        let location = error.place.map(|(line, column)| format!(" (line {line}, column {column})"));
+        let detail = without_passwords(&error.what).into_owned() + &location.unwrap_or_default();
+        Problem { hint: error.hint, place: error.place.map(Box::new), ..Problem::new(code, detail) }
     }
 }
 
@@ -240,9 +249,9 @@ impl From<streams::Error> for Problem {
 }
 
 impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Problem {
-        let known = CODES.iter().find(|(_, _, exit, _)| *exit == Some(failure.exit));
-        let code = known.map_or("error", |(code, ..)| code);
-        Problem { hint: failure.hint, ..Problem::new(code, failure.message) }
+    fn from(error: Failure) -> Problem {
+        let entry = CODES.iter().find(|(_, _, exit, _)| *exit == Some(error.exit));
+        let code = entry.map_or("error", |(code, ..)| code);
+        Problem { hint: error.hint, ..Problem::new(code, error.message) }
     }
 }

@@ -1,5 +1,5 @@
-//! `Route`: what can be done with a path. It checks what all routes have in common: the scope, the parameters, the
-//! headers and the body.
+//! `Route`: a method and path with its handler. Performs the checks that all routes share: authorization by token
+//! scope, and validation of parameters, headers and body.
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,85 +27,107 @@ use crate::server::http::reply::{Problem, Reply};
 use crate::server::refusals::Sender;
 use crate::server::rights::{Rights, Scope};
 
-/// The parameter that all paths of a stream have. It is given to their functions in the [`Call`].
+/// The path parameter with the stream name. Handlers get it in the [`Call`], not in their parameter type.
 const STREAM: &str = "stream";
 
 pub(super) type Answer = Result<Response<Body>, Problem>;
 
-/// Answers a call, given the texts of its parameters.
+/// A type-erased handler, which deserializes the raw parameters itself.
 type Run = Box<dyn Fn(Call, Given) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// What can be done with a path. Its parameters and its answer follow from the types of its function.
+/// A method and path with its handler. The parameter and response schemas are derived from the handler's types.
 pub(super) struct Route {
     pub(super) method: Method,
-    /// Names in braces are parameters.
+    /// The path template. Names in braces are parameters.
     pub(super) path: &'static str,
-    /// Those names.
+    /// The names of the path parameters.
     pub(super) in_path: Vec<&'static str>,
     pub(super) what: &'static str,
-    /// `None` for a probe, which anybody may send.
+    /// The token scope that authorization requires. `None` for public routes, such as health probes.
     pub(super) scope: Option<Scope>,
-    /// The schemas of its parameters by name, and the names of those that are required.
-    pub(super) parameters: (Map<String, Value>, Vec<String>),
-    /// The media type of the request's body, if it takes one.
+    pub(super) parameters: ParamSchemas,
+    /// The media type of the request body, if the route takes one.
     pub(super) body: Option<&'static str>,
     pub(super) status: StatusCode,
     pub(super) schema: fn(&mut SchemaGenerator) -> Option<Schema>,
-    /// The media types of an answer that is not JSON.
+    /// The possible media types of a response without a JSON schema.
     pub(super) texts: &'static [&'static str],
-    /// Whether each call leaves a line in the daemon's output.
+    /// Whether each request is written to the server's log, as an audit trail.
     is_destructive: bool,
-    /// Whether a caller gets through who has the scope only for some streams. Its function then sees to which.
+    /// Whether a token that has the scope for only some streams is admitted. The handler must then do per-stream
+    /// authorization.
     is_for_some: bool,
-    /// Whether it belongs to the API of another product. It is then in no description, and passes over unknown parameters.
+    /// Whether the route emulates another product's API. Such a route is omitted from `OpenAPI`, and ignores unknown
+    /// parameters.
     pub(super) is_foreign: bool,
     run: Run,
 }
 
-/// A route without its function.
-pub(super) struct Path(
-    pub(super) Method,
-    pub(super) &'static str,
-    pub(super) Option<Scope>,
-    pub(super) &'static str,
-);
+/// The query and path parameters of a route.
+pub(super) struct ParamSchemas {
+    /// The JSON schema of each parameter, by name.
+    pub(super) schemas: Map<String, Value>,
+    /// The names of the required parameters.
+    pub(super) required: Vec<String>,
+}
 
-/// Who has sent a request.
+/// A route that has no handler yet.
+pub(super) struct RouteSpec {
+    method: Method,
+    path: &'static str,
+    scope: Option<Scope>,
+    summary: &'static str,
+}
+
+/// The origin and identity of an authenticated request.
 #[derive(Clone)]
-pub(super) struct Caller(pub(super) Client, pub(super) Sender);
+pub(super) struct Caller {
+    pub(super) client: Client,
+    pub(super) sender: Sender,
+}
 
-impl Path {
-    /// Answers with a function that waits for nothing but futures.
-    pub(super) fn at_once<P, R, F>(self, answer: fn(Call, P) -> F) -> Route
+impl RouteSpec {
+    /// `scope` is the token scope that authorization requires, and `summary` describes the route in `OpenAPI`.
+    pub(super) fn new(
+        method: Method,
+        path: &'static str,
+        scope: Option<Scope>,
+        summary: &'static str,
+    ) -> RouteSpec {
+        RouteSpec { method, path, scope, summary }
+    }
+
+    /// Attaches an async handler, which must not block.
+    pub(super) fn at_once<P, R, F>(self, handler: fn(Call, P) -> F) -> Route
     where
         P: DeserializeOwned + JsonSchema + 'static,
         R: Reply,
         F: Future<Output = Result<R, Problem>> + Send + 'static,
     {
-        self.route::<P, R>(Box::new(move |call, given| {
-            // An async block around the answer would have room for it twice, and copy it.
-            match given.read() {
-                Ok(parameters) => Box::pin(answer(call, parameters).map_ok(R::response)),
+        self.route::<P, R>(Box::new(move |call, raw_params| {
+            // No async block here: it would store the handler's future twice, and copy it.
+            match raw_params.read() {
+                Ok(parameters) => Box::pin(handler(call, parameters).map_ok(R::response)),
                 Err(problem) => refusal(problem),
             }
         }))
     }
 
-    /// Answers with a function that may read directories, or go through a million chunks.
-    pub(super) fn in_thread<P, R>(self, answer: fn(&Call, P) -> Result<R, Problem>) -> Route
+    /// Attaches a handler that runs on a blocking thread, because it may read directories or scan millions of chunks.
+    pub(super) fn in_thread<P, R>(self, handler: fn(&Call, P) -> Result<R, Problem>) -> Route
     where
         P: DeserializeOwned + JsonSchema + 'static,
         R: Reply,
     {
-        self.route::<P, R>(Box::new(move |call, given| {
-            Box::pin(blocking(move || Ok(answer(&call, given.read()?)?.response())))
+        self.route::<P, R>(Box::new(move |call, raw_params| {
+            Box::pin(blocking(move || Ok(handler(&call, raw_params.read()?)?.response())))
         }))
     }
 
     fn route<P: JsonSchema, R: Reply>(self, run: Run) -> Route {
-        let Path(method, path, scope, what) = self;
+        let RouteSpec { method, path, scope, summary } = self;
         let schema = SchemaSettings::draft2020_12()
-            .with(|own| own.inline_subschemas = true)
+            .with(|settings| settings.inline_subschemas = true)
             .into_generator()
             .into_root_schema_for::<P>();
         let mut properties = schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
@@ -114,23 +136,22 @@ impl Path {
             .and_then(|names| serde_json::from_value(names.clone()).ok())
             .unwrap_or_default();
         if path.contains("{stream}") {
-            let meaning = "The name of the stream: 1 to 249 of A-Z a-z 0-9 . _ -";
-            properties.insert(STREAM.to_owned(), json!({ "type": "string", "description": meaning }));
+            let description = "The name of the stream: 1 to 249 of A-Z a-z 0-9 . _ -";
+            properties.insert(STREAM.to_owned(), json!({ "type": "string", "description": description }));
             required.push(STREAM.to_owned());
         }
         let is_destructive = method == Method::DELETE || scope == Some(Scope::Administer);
-        let (parameters, texts) = ((properties, required), &["text/plain"]);
         Route {
             method,
             path,
             in_path: path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect(),
-            what,
+            what: summary,
             scope,
-            parameters,
+            parameters: ParamSchemas { schemas: properties, required },
             body: None,
             status: R::STATUS,
             schema: R::schema,
-            texts,
+            texts: &["text/plain"],
             is_destructive,
             is_for_some: false,
             is_foreign: false,
@@ -158,11 +179,14 @@ impl Route {
         Route { is_for_some: true, is_foreign: true, ..self }
     }
 
-    pub(super) fn giving(self, texts: &'static [&'static str]) -> Route {
-        Route { texts, ..self }
+    pub(super) fn giving(self, media_types: &'static [&'static str]) -> Route {
+        Route { texts: media_types, ..self }
     }
 
-    /// The checks come before the future, so that it has no room for the request. Each copy of a future costs time.
+    /// Handles a request, and writes an audit line for a destructive one.
+    ///
+    /// The checks run before the future is created, so that it need not store the request. Futures are copied when they
+    /// move, so a small one is faster.
     pub(super) fn answer(
         self: &Arc<Route>,
         api: Arc<Api>,
@@ -173,50 +197,48 @@ impl Route {
         if !self.is_destructive {
             return self.try_answer(api, caller, head, body).unwrap_or_else(refusal);
         }
-        let (route, said) = (Arc::clone(self), format!("{} {}", head.method, head.uri));
+        let route = Arc::clone(self);
+        let request_line = format!("{} {}", head.method, head.uri);
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         let is_dry_run = query.any(|(name, value)| name == "dry-run" && switch(&value) == Ok(true));
-        // In a task of its own, so that the line is written even if the client goes away.
-        let answer = tokio::spawn(async move {
-            let (notes, sender) = (api.daemon.notes(), caller.1.clone());
-            let answer = route.try_answer(api, caller, head, body).unwrap_or_else(refusal).await;
-            let outcome = match &answer {
+        // Spawned, so that the audit line is written even if the client disconnects.
+        let task = tokio::spawn(async move {
+            let logger = api.daemon.notes();
+            let sender = caller.sender.clone();
+            let result = route.try_answer(api, caller, head, body).unwrap_or_else(refusal).await;
+            let outcome = match &result {
                 Err(problem) => format!("refused ({})", problem.code),
                 Ok(_) if is_dry_run => "only tried".to_owned(),
                 Ok(_) => "done".to_owned(),
             };
-            notes.tell(&format!("{said}: {outcome}, asked by {sender}"));
-            answer
+            logger.tell(&format!("{request_line}: {outcome}, asked by {sender}"));
+            result
         });
-        Box::pin(answer.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))
+        Box::pin(task.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))
     }
 
+    /// Authorizes and validates a request, and returns the future of its handler.
     fn try_answer(
         self: &Arc<Route>,
         api: Arc<Api>,
-        Caller(client, sender): Caller,
+        Caller { client, sender }: Caller,
         mut head: Parts,
         mut body: Body,
     ) -> Result<BoxFuture<'static, Answer>, Problem> {
-        let of_query = |query: &str| {
-            if !self.is_foreign {
-                return Given::of(query, &self.parameters.0, &self.in_path);
-            }
-            let is_known = |name: &str| self.parameters.0.contains_key(name) && !self.is_in_path(name);
-            let known: Vec<_> =
-                query.split('&').filter(|pair| pair.split('=').next().is_some_and(is_known)).collect();
-            Given::of(&known.join("&"), &self.parameters.0, &self.in_path)
+        let mut raw_params = match head.uri.query() {
+            Some(query) => self.parse_query(query)?,
+            None => Given::default(),
         };
-        let (mut given, mut stream) = (head.uri.query().map(of_query).transpose()?.unwrap_or_default(), None);
+        let mut stream = None;
         if !self.in_path.is_empty() {
-            // This extractor waits for nothing.
-            let named = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
-            let named = named.and_then(Result::ok).ok_or_else(not_utf8)?;
-            for (name, text) in &named {
+            // This extractor is always ready at the first poll.
+            let path_params = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
+            let path_params = path_params.and_then(Result::ok).ok_or_else(not_utf8)?;
+            for (name, text) in &path_params {
                 if name == STREAM {
                     stream = Some(text.to_owned());
                 } else {
-                    given.add(name, text);
+                    raw_params.add(name, text);
                 }
             }
         }
@@ -230,71 +252,99 @@ impl Route {
             client,
             sender,
         };
-        let is_partial = |scope| {
-            let for_some = if scope == Scope::Append { scope } else { Scope::Read };
-            self.is_for_some && !call.sender.rights.has(scope) && call.sender.rights.has_for_some(for_some)
-        };
-        let partial = self.scope.is_some_and(is_partial).then(|| Arc::clone(&call.sender.rights));
-        self.scope.filter(|_| partial.is_none()).map_or(Ok(()), |scope| call.expect(scope))?;
+        let partial = self.authorize(&call)?;
         self.expect_usable(&call.headers)?;
         if self.body.is_some() {
             std::mem::swap(&mut call.body, &mut body);
         }
         let is_allowed = self.watch_token(&call, partial);
-        // Only reports can be long, and a probe or a scraper has to get its answer whatever others do.
+        // Only `read` responses can be large, so only they reserve memory. Probes and metric scrapes are exempt from
+        // backpressure.
         let is_report = self.method == Method::GET && self.scope == Some(Scope::Read);
         if body.is_end_stream() && is_allowed.is_none() && !is_report {
-            return Ok((self.run)(call, given));
+            return Ok((self.run)(call, raw_params));
         }
-        let (route, memory) = (Arc::clone(self), call.api.daemon.budget.answers.clone());
+        let route = Arc::clone(self);
+        let pool = call.api.daemon.budget.answers.clone();
         Ok(Box::pin(async move {
             expect_empty(body).await?;
-            let answer = (route.run)(call, given).await;
-            // A refusal may quote values too.
+            let response = (route.run)(call, raw_params).await;
+            // Re-check authorization even if the handler failed, because error messages may quote data.
             if is_allowed.as_ref().is_some_and(|is_allowed| !is_allowed()) {
                 return Err(Problem::new(
                     "no_scope",
                     "a reload has removed or changed the token while this request waited",
                 ));
             }
-            let answer = answer?;
-            Ok(match (answer.body().size_hint().exact(), is_allowed) {
-                (None, Some(is_allowed)) => answer.map(|body| while_allowed(body, is_allowed)),
+            let response = response?;
+            Ok(match (response.body().size_hint().exact(), is_allowed) {
+                (None, Some(is_allowed)) => response.map(|body| while_allowed(body, is_allowed)),
                 (Some(len), _) if is_report && len > SHORT_BYTES_MAX as u64 => {
-                    let (head, body) = answer.into_parts();
+                    let (head, body) = response.into_parts();
                     let bytes = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
-                    Response::from_parts(head, within(&memory, bytes)?.into())
+                    Response::from_parts(head, within(&pool, bytes)?.into())
                 }
-                _ => answer,
+                _ => response,
             })
         }))
     }
 
-    /// Returns a check of whether the token of a call that reads still allows it. `partial` has its rights if they are for some streams.
+    fn parse_query(&self, query: &str) -> Result<Given, Problem> {
+        let schemas = &self.parameters.schemas;
+        if !self.is_foreign {
+            return Given::of(query, schemas, &self.in_path);
+        }
+        let is_supported = |name: &str| schemas.contains_key(name) && !self.is_in_path(name);
+        let supported: Vec<_> =
+            query.split('&').filter(|pair| pair.split('=').next().is_some_and(is_supported)).collect();
+        Given::of(&supported.join("&"), schemas, &self.in_path)
+    }
+
+    /// Authorization: fails unless the caller has the route's scope. Returns the caller's permissions if it was admitted
+    /// with access to only some streams, which the handler must then check.
+    fn authorize(&self, call: &Call) -> Result<Option<Arc<Rights>>, Problem> {
+        let Some(scope) = self.scope else { return Ok(None) };
+        let permissions = &call.sender.rights;
+        let stream_scope = if scope == Scope::Append { scope } else { Scope::Read };
+        if self.is_for_some && !permissions.has(scope) && permissions.has_for_some(stream_scope) {
+            return Ok(Some(Arc::clone(permissions)));
+        }
+        call.expect(scope)?;
+        Ok(None)
+    }
+
+    /// Returns a closure that repeats the authorization of a read, because a reload may revoke the token while the
+    /// response is streaming. `partial` holds the caller's permissions if they cover only some streams.
     fn watch_token(
         &self,
         call: &Call,
         partial: Option<Arc<Rights>>,
     ) -> Option<impl Fn() -> bool + Send + use<>> {
-        // A query is a `POST` that reads.
-        let reads =
+        // An SQL query is a `POST`, but only reads.
+        let is_read =
             self.method == Method::GET || (self.method == Method::POST && self.scope == Some(Scope::Read));
-        let tokens = call.api.daemon.credentials.token.as_ref().filter(|_| reads)?;
-        let (scope, stream) = (self.scope?, call.stream.clone());
-        // An answer about some streams ends when they are others.
-        let still = move |now: &Rights| {
-            partial.as_deref().map_or_else(|| allows(now, scope, stream.as_deref()), |then| then == now)
+        if !is_read {
+            return None;
+        }
+        let tokens = call.api.daemon.credentials.token.as_ref()?;
+        let scope = self.scope?;
+        let stream = call.stream.clone();
+        let is_still_allowed = move |current: &Rights| match partial.as_deref() {
+            // A response that was filtered for some streams ends on any change of the permissions.
+            Some(original) => original == current,
+            None => allows(current, scope, stream.as_deref()),
         };
-        tokens.watch(&call.headers, still)
+        tokens.watch(&call.headers, is_still_allowed)
     }
 
     pub(super) fn is_in_path(&self, parameter: &str) -> bool {
         self.in_path.contains(&parameter)
     }
 
-    /// Fails if a header asks for something that this route does not do.
+    /// Fails if a header requests behaviour that this route does not support.
     fn expect_usable(&self, headers: &HeaderMap) -> Result<(), Problem> {
-        // Only appends remember keys. `PUT` and `DELETE` need none, because they may be repeated anyway.
+        // Only appends are deduplicated by `Idempotency-Key`. `PUT` and `DELETE` are idempotent anyway, so they
+        // tolerate the header.
         if self.method == Method::POST && self.scope != Some(Scope::Append) {
             expect_none(headers, IDEMPOTENCY_KEY)?;
         }
@@ -302,10 +352,10 @@ impl Route {
     }
 }
 
-/// Breaks a streamed answer off before its next piece, once a reload has taken its token away.
+/// Aborts a streaming response before its next frame once a reload has revoked its token.
 fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
     let checked =
-        move |piece| if is_allowed() { piece } else { Err(axum::Error::new("the token was removed")) };
+        move |frame| if is_allowed() { frame } else { Err(axum::Error::new("the token was removed")) };
     Body::from_stream(body.into_data_stream().map(checked))
 }
 

@@ -1,4 +1,4 @@
-//! All routes of the API.
+//! The route table of the HTTP API. Each entry names the token scope that authorization requires.
 
 use ::otlp::Signal::{Logs, Metrics, Traces};
 use hyper::Method;
@@ -7,7 +7,7 @@ use crate::reports::query::{ARROW, CSV, PARQUET};
 use crate::server::http::parameters::Nothing;
 use crate::server::http::protocol::GRPC;
 use crate::server::http::reply::{EVENTS, JSON, LINES, OPEN_METRICS, PLAIN_METRICS};
-use crate::server::http::route::{Path, Route};
+use crate::server::http::route::{Route, RouteSpec};
 use crate::server::http::{
     append, elastic, hold, log, metrics, otlp, overview, query, ready, settings, streams, upkeep,
 };
@@ -40,23 +40,33 @@ pub(super) fn all() -> Vec<Route> {
     [of_daemon(), of_streams(), of_otlp(), of_elastic(), of_hold(), of_log()].into_iter().flatten().collect()
 }
 
-fn get(path: &'static str, what: &'static str) -> Path {
-    Path(Method::GET, path, Some(Read), what)
+fn get(path: &'static str, summary: &'static str) -> RouteSpec {
+    RouteSpec::new(Method::GET, path, Some(Read), summary)
 }
 
 fn of_daemon() -> Vec<Route> {
     vec![
-        // The liveness probe needs nothing that other requests could use up.
-        Path(Method::GET, "/livez", None, "Check that the program answers").at_once(ready::live),
-        Path(Method::GET, "/readyz", None, "Check that queries can be sent here, and show why if not")
-            .in_thread(ready::ready),
-        Path(Method::GET, "/metrics", Some(Monitor), "Metrics for Prometheus")
+        // The liveness probe runs inline, so it needs no thread or memory that other requests could exhaust.
+        RouteSpec::new(Method::GET, "/livez", None, "Check that the program answers").at_once(ready::live),
+        RouteSpec::new(
+            Method::GET,
+            "/readyz",
+            None,
+            "Check that queries can be sent here, and show why if not",
+        )
+        .in_thread(ready::ready),
+        RouteSpec::new(Method::GET, "/metrics", Some(Monitor), "Metrics for Prometheus")
             .in_thread(metrics::metrics)
             .giving(&[OPEN_METRICS, PLAIN_METRICS]),
         get("/openapi.json", "This description").in_thread(overview::description).for_some(),
-        Path(Method::GET, "/v1/status", Some(Monitor), "The state of the chunks, disks and sources")
-            .in_thread(overview::status)
-            .for_some(),
+        RouteSpec::new(
+            Method::GET,
+            "/v1/status",
+            Some(Monitor),
+            "The state of the chunks, disks and sources",
+        )
+        .in_thread(overview::status)
+        .for_some(),
         get("/v1/overview", "The data of the status page").in_thread(overview::whole).for_some(),
         get("/v1/bundle", "One document for a bug report, without secrets").in_thread(overview::bundle),
         get("/v1/history", "Transferred bytes and free space in the last hour").in_thread(overview::history),
@@ -79,7 +89,7 @@ fn of_hold() -> Vec<Route> {
         get("/v1/why", "The state of the chunks that contain a block").in_thread(hold::why),
         get("/v1/files", "The files that contain a range of blocks").in_thread(hold::files),
         get("/v1/assignment", "The progress of the last assignment").in_thread(hold::assignment),
-        Path(
+        RouteSpec::new(
             Method::PUT,
             "/v1/assignment",
             Some(Administer),
@@ -87,7 +97,7 @@ fn of_hold() -> Vec<Route> {
         )
         .at_once(hold::assign)
         .taking(JSON),
-        Path(
+        RouteSpec::new(
             Method::POST,
             "/v1/verify",
             Some(Administer),
@@ -95,7 +105,7 @@ fn of_hold() -> Vec<Route> {
         )
         .in_thread(hold::verify),
         get("/v1/limits", "The limits of downloads").in_thread(hold::limits),
-        Path(
+        RouteSpec::new(
             Method::PUT,
             "/v1/limits",
             Some(Administer),
@@ -103,27 +113,32 @@ fn of_hold() -> Vec<Route> {
         )
         .in_thread(hold::set_limits),
         get("/v1/leases", "Active leases").in_thread(hold::leases),
-        Path(
+        RouteSpec::new(
             Method::POST,
             "/v1/leases",
             Some(Read),
             "Take a lease on the files that contain a range of blocks",
         )
         .in_thread(hold::lease),
-        Path(Method::PUT, "/v1/leases/{name}", Some(Read), "Renew a lease").in_thread(hold::renew),
-        Path(Method::DELETE, "/v1/leases/{name}", Some(Read), "End a lease, even that of another program")
-            .in_thread(hold::end_lease),
+        RouteSpec::new(Method::PUT, "/v1/leases/{name}", Some(Read), "Renew a lease").in_thread(hold::renew),
+        RouteSpec::new(
+            Method::DELETE,
+            "/v1/leases/{name}",
+            Some(Read),
+            "End a lease, even that of another program",
+        )
+        .in_thread(hold::end_lease),
     ]
 }
 
 fn of_streams() -> Vec<Route> {
-    let administer = |method, path, what| Path(method, path, Some(Administer), what);
+    let administer = |method, path, summary| RouteSpec::new(method, path, Some(Administer), summary);
     let consumer = "/v1/streams/{stream}/consumers/{name}";
     vec![
         get("/v1/streams", "The streams, with their rows, rates, lags and sizes")
             .in_thread(streams::list)
             .for_some(),
-        Path(Method::POST, "/v1/query", Some(Read), QUERY)
+        RouteSpec::new(Method::POST, "/v1/query", Some(Read), QUERY)
             .at_once(query::answer)
             .taking("text/plain")
             .giving(&[LINES, JSON, CSV, ARROW, PARQUET])
@@ -135,7 +150,7 @@ fn of_streams() -> Vec<Route> {
         get("/v1/streams/{stream}/rows", "The newest rows of its table, as text for people")
             .at_once(streams::rows),
         get("/v1/streams/{stream}/records", RECORDS).at_once(log::read).giving(&[LINES]),
-        Path(Method::POST, "/v1/streams/{stream}/records", Some(Append), SEND)
+        RouteSpec::new(Method::POST, "/v1/streams/{stream}/records", Some(Append), SEND)
             .at_once(append::append)
             .taking(JSON),
         administer(Method::PUT, "/v1/streams/{stream}/pins", PIN).at_once(streams::pin),
@@ -162,7 +177,8 @@ fn of_streams() -> Vec<Route> {
             "Seal lost rows again from the log, and give up the rest, so that the table answers",
         )
         .at_once(upkeep::accept_loss),
-        Path(Method::PUT, consumer, Some(Read), "Set the position of a consumer").at_once(log::commit),
+        RouteSpec::new(Method::PUT, consumer, Some(Read), "Set the position of a consumer")
+            .at_once(log::commit),
         administer(Method::DELETE, consumer, "Remove a consumer").at_once(log::leave),
         administer(
             Method::POST,
@@ -176,7 +192,7 @@ fn of_streams() -> Vec<Route> {
 }
 
 fn of_otlp() -> Vec<Route> {
-    let export = |path| Path(Method::POST, path, Some(Append), EXPORT);
+    let export = |path| RouteSpec::new(Method::POST, path, Some(Append), EXPORT);
     let over_http = |[logs, traces, metrics]: [&'static str; 3]| {
         [
             export(logs).at_once(|call, _: Nothing| otlp::over_http(call, Logs)),
@@ -201,27 +217,29 @@ fn of_otlp() -> Vec<Route> {
 }
 
 fn of_elastic() -> Vec<Route> {
-    let of_shipper = |method: &Method, path| Path(method.clone(), path, Some(Append), "");
-    let mut all = vec![
-        Path(Method::GET, "/", None, "").in_thread(elastic::version),
-        of_shipper(&Method::GET, "/_license").in_thread(elastic::licence),
-        of_shipper(&Method::GET, "/_xpack").in_thread(elastic::licence),
-        of_shipper(&Method::GET, "/_cluster/health").in_thread(elastic::health),
+    let shipper_route = |method: &Method, path| RouteSpec::new(method.clone(), path, Some(Append), "");
+    let mut routes = vec![
+        RouteSpec::new(Method::GET, "/", None, "").in_thread(elastic::version),
+        shipper_route(&Method::GET, "/_license").in_thread(elastic::licence),
+        shipper_route(&Method::GET, "/_xpack").in_thread(elastic::licence),
+        shipper_route(&Method::GET, "/_cluster/health").in_thread(elastic::health),
     ];
     for method in &[Method::POST, Method::PUT] {
-        all.extend(
+        routes.extend(
             ["/_bulk", "/{index}/_bulk"]
-                .map(|path| of_shipper(method, path).at_once(elastic::bulk).taking(LINES)),
+                .map(|path| shipper_route(method, path).at_once(elastic::bulk).taking(LINES)),
         );
-        // The last path has the type of document that rsyslog names by default.
-        let of_documents =
+        // `events` is the document type that rsyslog sends by default.
+        let document_paths =
             ["/{index}/_doc", "/{index}/_doc/{id}", "/{index}/_create/{id}", "/{index}/events"];
-        all.extend(of_documents.map(|path| of_shipper(method, path).at_once(elastic::document).taking(JSON)));
+        routes.extend(
+            document_paths.map(|path| shipper_route(method, path).at_once(elastic::document).taking(JSON)),
+        );
     }
     for method in &[Method::GET, Method::POST] {
-        all.extend(
+        routes.extend(
             ["/_refresh", "/{index}/_refresh"]
-                .map(|path| of_shipper(method, path).in_thread(elastic::refresh)),
+                .map(|path| shipper_route(method, path).in_thread(elastic::refresh)),
         );
     }
     for path in [
@@ -231,35 +249,35 @@ fn of_elastic() -> Vec<Route> {
         "/_ilm/policy/{name}",
         "/_data_stream/{name}",
     ] {
-        all.push(of_shipper(&Method::GET, path).in_thread(elastic::template));
-        all.push(of_shipper(&Method::PUT, path).at_once(elastic::put_template).taking(JSON));
+        routes.push(shipper_route(&Method::GET, path).in_thread(elastic::template));
+        routes.push(shipper_route(&Method::PUT, path).at_once(elastic::put_template).taking(JSON));
     }
-    all.extend(
+    routes.extend(
         [Method::HEAD, Method::PUT]
-            .map(|method| of_shipper(&method, "/{index}").at_once(elastic::index).taking(JSON)),
+            .map(|method| shipper_route(&method, "/{index}").at_once(elastic::index).taking(JSON)),
     );
-    all.into_iter().map(Route::foreign).collect()
+    routes.into_iter().map(Route::foreign).collect()
 }
 
 fn of_log() -> Vec<Route> {
     vec![
         get("/v1/log", "The log and its consumers").in_thread(log::state),
         get("/v1/log/records", RECORDS).at_once(log::read).giving(&[LINES]),
-        Path(Method::POST, "/v1/log/records", Some(Append), APPEND)
+        RouteSpec::new(Method::POST, "/v1/log/records", Some(Append), APPEND)
             .at_once(log::append)
             .taking("application/octet-stream"),
-        Path(Method::PUT, "/v1/log/consumers/{name}", Some(Read), "Set the position of a consumer")
+        RouteSpec::new(Method::PUT, "/v1/log/consumers/{name}", Some(Read), "Set the position of a consumer")
             .at_once(log::commit),
-        Path(Method::DELETE, "/v1/log/consumers/{name}", Some(Administer), "Remove a consumer")
+        RouteSpec::new(Method::DELETE, "/v1/log/consumers/{name}", Some(Administer), "Remove a consumer")
             .at_once(log::leave),
-        Path(
+        RouteSpec::new(
             Method::POST,
             "/v1/log/trim",
             Some(Administer),
             "Remove old records, if all consumers have seen them",
         )
         .at_once(log::trim),
-        Path(Method::POST, "/v1/log/truncate", Some(Administer), TRUNCATE).at_once(log::truncate),
-        Path(Method::PUT, "/v1/log/keep", Some(Administer), KEEP).at_once(log::keep),
+        RouteSpec::new(Method::POST, "/v1/log/truncate", Some(Administer), TRUNCATE).at_once(log::truncate),
+        RouteSpec::new(Method::PUT, "/v1/log/keep", Some(Administer), KEEP).at_once(log::keep),
     ]
 }

@@ -1,4 +1,4 @@
-//! The route that changes the settings of a stream.
+//! `PATCH /v1/streams/{stream}`: updates stream settings.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -34,21 +34,21 @@ pub(super) struct Wanted {
     dry_run: Option<Switch>,
 }
 
-pub(super) async fn set(call: Call, wanted: Wanted) -> Result<Json<SetReport>, Problem> {
+pub(super) async fn set(call: Call, params: Wanted) -> Result<Json<SetReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
-    let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
-    let consent = match (is_on(wanted.dry_run.as_ref()), is_on(wanted.yes.as_ref())) {
+    let (body, _reservation) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
+    let consent = match (is_on(params.dry_run.as_ref()), is_on(params.yes.as_ref())) {
         (true, _) => Consent::DryRun,
         (false, true) => Consent::Given,
         (false, false) => Consent::Missing,
     };
     let in_query = [
-        ("expire", wanted.expire),
-        ("keep", wanted.keep),
-        ("seal-after", wanted.seal_after),
-        ("partitions", wanted.partitions),
-        ("cleanup-policy", wanted.cleanup_policy),
-        ("batch-bytes", wanted.batch_bytes),
+        ("expire", params.expire),
+        ("keep", params.keep),
+        ("seal-after", params.seal_after),
+        ("partitions", params.partitions),
+        ("cleanup-policy", params.cleanup_policy),
+        ("batch-bytes", params.batch_bytes),
     ];
     let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
     let settings = in_query.chain(in_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
@@ -58,15 +58,15 @@ pub(super) async fn set(call: Call, wanted: Wanted) -> Result<Json<SetReport>, P
     Ok(Json(SetReport { rows_removed_max, settings }))
 }
 
-/// Reads a JSON object of texts. As in a merge patch, null takes a setting back.
+/// Parses settings from a JSON object of strings. As in JSON Merge Patch, null resets a setting to its default.
 fn in_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
     if body.trim_ascii().is_empty() {
         return Ok(Vec::new());
     }
-    let unread = |error| {
+    let invalid_body = |error| {
         Problem::invalid(format!(r#"the body is no JSON object such as {{"expire":"30d"}}: {error}"#))
     };
-    let all: Map<String, Value> = serde_json::from_slice(body).map_err(unread)?;
+    let object: Map<String, Value> = serde_json::from_slice(body).map_err(invalid_body)?;
     let setting = |(name, value): (&String, &Value)| match value {
         _ if ["yes", "dry-run", "dry_run"].contains(&name.as_str()) => {
             Err(format!("{name} belongs in the query of the address"))
@@ -76,5 +76,5 @@ fn in_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
         Value::Null => Setting::parse(name, "default"),
         other => Err(format!("{name} is {other}, and a setting is a text with a unit, such as \"30d\"")),
     };
-    Ok(all.iter().map(setting).collect())
+    Ok(object.iter().map(setting).collect())
 }

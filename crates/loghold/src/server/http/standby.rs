@@ -1,4 +1,5 @@
-//! Answers at the operators' address of a standby. Probes and metrics are its own, and all else goes to the owner.
+//! The HTTP API port of a standby. Serves health probes and metrics locally, and proxies all other requests to the
+//! owner, which performs their authorization.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,19 +27,20 @@ pub(in crate::server) async fn answer(
     request: Request<Incoming>,
     client: Option<IpAddr>,
 ) -> Response<Body> {
-    let (protocol, version) = (Protocol::of(&request), request.version());
-    let answer = match request.uri().path() {
+    let protocol = Protocol::of(&request);
+    let version = request.version();
+    let result = match request.uri().path() {
         path @ ("/livez" | "/readyz" | "/metrics") => {
             own_answer(path, &request, &credentials, &route.borrow())
         }
         _ if let Err(problem) = protocol.expect_spoken(version) => Err(problem),
-        // A request of another daemon is never passed on again.
+        // Never proxy a request twice, which could create a forwarding loop.
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }
-        _ => pass_on(request, client, (route, running)).await,
+        _ => pass_on(request, client, route, running).await,
     };
-    protocol.translate(answer.unwrap_or_else(|problem| problem.response()), version)
+    protocol.translate(result.unwrap_or_else(|problem| problem.response()), version)
 }
 
 fn own_answer(
@@ -47,16 +49,16 @@ fn own_answer(
     credentials: &Credentials,
     route: &Route,
 ) -> Result<Response<Body>, Problem> {
-    let may_monitor = expect_permitted(request.headers(), credentials.token.as_ref(), path != "/metrics")?
-        .has(Scope::Monitor);
+    let permissions = expect_permitted(request.headers(), credentials.token.as_ref(), path != "/metrics")?;
+    let may_monitor = permissions.has(Scope::Monitor);
     Ok(match (path, route.why_not_ready()) {
         ("/livez", _) => text("text/plain", "ok\n"),
         ("/readyz", None) => text("text/plain", "[+] standing by\nready\n"),
-        ("/readyz", Some(why)) => {
-            let why = if may_monitor { why } else { "nothing can be passed on to the owner" };
-            let mut answer = text("text/plain", format!("[-] standing by: {why}\nnot ready\n"));
-            *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-            answer
+        ("/readyz", Some(reason)) => {
+            let reason = if may_monitor { reason } else { "nothing can be passed on to the owner" };
+            let mut response = text("text/plain", format!("[-] standing by: {reason}\nnot ready\n"));
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            response
         }
         _ if !may_monitor => {
             return Err(Problem::new("no_scope", "this needs a token with the scope monitor"));
@@ -73,23 +75,27 @@ fn own_answer(
 async fn pass_on(
     request: Request<Incoming>,
     client: Option<IpAddr>,
-    way: (watch::Receiver<Route>, watch::Receiver<()>),
+    route: watch::Receiver<Route>,
+    running: watch::Receiver<()>,
 ) -> Result<Response<Body>, Problem> {
-    // The client has shown no token yet, so the answer names no machine.
-    let unreached =
+    // The client is not authenticated yet, so the error must not reveal host names.
+    let owner_unreachable =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let running = way.1.clone();
-    let (line, _) = connect(way, Port::Operators, Peer::accepted_line).await.map_err(unreached)?;
+    let (connection, _) = connect((route, running.clone()), Port::Operators, Peer::accepted_line)
+        .await
+        .map_err(owner_unreachable)?;
     let mut request = request.map(Body::new);
     *request.version_mut() = request.version().min(Version::HTTP_11);
-    // The address that a proxy before this daemon has added is the one that people want to see.
-    if let Some(Ok(client)) =
-        client.filter(|_| header(request.headers(), FORWARDED_FOR).is_none()).map(|ip| ip.to_string().parse())
+    // Keep an `X-Forwarded-For` from an upstream proxy, because it has the real client address.
+    if header(request.headers(), FORWARDED_FOR).is_none()
+        && let Some(client) = client
+        && let Ok(client) = client.to_string().parse()
     {
         request.headers_mut().insert(FORWARDED_FOR, client);
     }
-    let only_reads = request.method().is_safe() || request.uri().path() == "/v1/query";
-    let effect = if only_reads { "" } else { ", and a change may still appear" };
-    let gone = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
-    Ok(until_stop(line.send(request).await.map_err(gone)?.map(Body::new), running))
+    let is_read_only = request.method().is_safe() || request.uri().path() == "/v1/query";
+    let effect = if is_read_only { "" } else { ", and a change may still appear" };
+    let owner_lost = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
+    let response = connection.send(request).await.map_err(owner_lost)?;
+    Ok(until_stop(response.map(Body::new), running))
 }

@@ -1,4 +1,4 @@
-//! The metrics of named streams. They have the same figures as the page and `loghold status`.
+//! Per-stream metrics of named streams. They use the same statistics as the web UI and `loghold status`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Unit;
 use streams::{ConsumerState, Figures, Streams};
 
 use crate::health::trouble::Trouble;
@@ -15,25 +16,37 @@ pub(super) const STANDBY_HELP: &str = "1 while the daemon stands by; it has no o
 
 #[derive(Debug, Default)]
 pub(super) struct StreamMetrics {
-    /// Each stream with its name, and with the number of appends that its log has refused.
-    streams: Vec<(String, Figures, u64)>,
-    /// The number of current conditions, by stream and code.
+    streams: Vec<StreamSample>,
+    /// The number of active health conditions, by stream and code.
     conditions: BTreeMap<(String, String), u64>,
     journal_behind: Duration,
 }
 
+/// The values of one stream for one scrape.
+#[derive(Debug)]
+struct StreamSample {
+    name: String,
+    stats: Figures,
+    /// Appends that the stream's log has rejected.
+    rejected_appends: u64,
+}
+
 impl StreamMetrics {
-    pub(super) fn of(all: &Streams, troubles: &[Trouble]) -> StreamMetrics {
+    pub(super) fn of(streams: &Streams, conditions: &[Trouble]) -> StreamMetrics {
         let mut metrics = StreamMetrics {
-            journal_behind: all.journal_behind().unwrap_or_default(),
+            journal_behind: streams.journal_behind().unwrap_or_default(),
             ..StreamMetrics::default()
         };
-        for stream in all.named() {
-            metrics.streams.push((stream.name().to_owned(), stream.figures(), stream.appends_refused()));
+        for stream in streams.named() {
+            metrics.streams.push(StreamSample {
+                name: stream.name().to_owned(),
+                stats: stream.figures(),
+                rejected_appends: stream.appends_refused(),
+            });
         }
-        for trouble in troubles {
-            if let Some(stream) = &trouble.stream {
-                *metrics.conditions.entry((stream.clone(), trouble.code.to_string())).or_default() += 1;
+        for condition in conditions {
+            if let Some(stream) = &condition.stream {
+                *metrics.conditions.entry((stream.clone(), condition.code.to_string())).or_default() += 1;
             }
         }
         metrics
@@ -50,49 +63,50 @@ impl StreamMetrics {
         for ((stream, code), current) in &self.conditions {
             gauge(*current).encode(metric.encode_family(&[("stream", stream.as_str()), ("code", code)])?)?;
         }
-        let rows = self.streams.iter().filter_map(|(name, figures, _)| Some((name, figures.rows?)));
-        writer.gauges(("stream_rows", "Rows in the table of a named stream", None), "stream", rows)?;
-        let known = self.streams.iter().filter(|(_, figures, _)| figures.rows.is_some());
+        let rows = self.streams.iter().filter_map(|stream| Some((&stream.name, stream.stats.rows?)));
+        writer.gauges("stream_rows", "Rows in the table of a named stream", None, "stream", rows)?;
+        let with_table = self.streams.iter().filter(|stream| stream.stats.rows.is_some());
+        let bytes = with_table.map(|stream| (&stream.name, stream.stats.bytes));
         let help = "Bytes of the files of a named stream's table";
-        writer.gauges(
-            ("stream", help, BYTES),
-            "stream",
-            known.map(|(name, figures, _)| (name, figures.bytes)),
-        )?;
+        writer.gauges("stream", help, BYTES, "stream", bytes)?;
         let help = "Records that were appended to a named stream";
-        self.write_counts(writer, ("stream_records", help), |figures, _| figures.appended)?;
+        self.write_counts(writer, "stream_records", help, |stream| stream.stats.appended)?;
         let help = "Appends that the log of a named stream has not taken";
-        self.write_counts(writer, ("stream_appends_refused", help), |_, refused| refused)?;
+        self.write_counts(writer, "stream_appends_refused", help, |stream| stream.rejected_appends)?;
         let help = "Records that wait for a consumer of a named stream; only for its ten slowest";
-        self.write_consumers(writer, ("stream_consumer_lag", help, None), |one| one.status.lag)?;
+        self.write_consumers(writer, "stream_consumer_lag", help, None, |consumer| consumer.status.lag)?;
         let help = "How long the oldest unread record has waited for a consumer of a named stream";
-        self.write_consumers(writer, ("stream_consumer_wait", help, SECONDS), |one| {
-            one.waits.unwrap_or_default().as_secs()
+        self.write_consumers(writer, "stream_consumer_wait", help, SECONDS, |consumer| {
+            consumer.waits.unwrap_or_default().as_secs()
         })
     }
 
     fn write_counts(
         &self,
         writer: &mut Writer<'_>,
-        (name, help): (&str, &str),
-        value: fn(&Figures, u64) -> u64,
+        name: &str,
+        help: &str,
+        value: fn(&StreamSample) -> u64,
     ) -> fmt::Result {
         let mut metric = writer.0.encode_descriptor(name, help, None, MetricType::Counter)?;
-        self.streams.iter().try_for_each(|(stream, figures, refused)| {
-            count(value(figures, *refused)).encode(metric.encode_family(&[("stream", stream.as_str())])?)
-        })
+        for stream in &self.streams {
+            count(value(stream)).encode(metric.encode_family(&[("stream", stream.name.as_str())])?)?;
+        }
+        Ok(())
     }
 
     fn write_consumers(
         &self,
         writer: &mut Writer<'_>,
-        (name, help, unit): (&str, &str, Option<&prometheus_client::registry::Unit>),
+        name: &str,
+        help: &str,
+        unit: Option<&Unit>,
         value: fn(&ConsumerState) -> u64,
     ) -> fmt::Result {
         let mut metric = writer.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-        for (stream, figures, _) in &self.streams {
-            for consumer in &figures.slowest {
-                let labels = [("stream", stream.as_str()), ("consumer", &consumer.status.name)];
+        for stream in &self.streams {
+            for consumer in &stream.stats.slowest {
+                let labels = [("stream", stream.name.as_str()), ("consumer", &consumer.status.name)];
                 gauge(value(consumer)).encode(metric.encode_family(&labels)?)?;
             }
         }

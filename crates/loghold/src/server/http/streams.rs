@@ -1,4 +1,5 @@
-//! The routes of named streams that the one log of `--log` lacks. The others are in [`super::log`].
+//! Handlers that exist only for named streams: listing, schema, row preview, pins (type overrides) and removal.
+//! Handlers shared with the single log are in [`super::log`].
 
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
@@ -18,7 +19,7 @@ use crate::server::http::upkeep::ErasingReport;
 use crate::server::http::wrapped;
 use crate::server::rights::Scope;
 
-/// How many rows are sent unless the request says otherwise, and at most.
+/// Default and maximum number of rows in a preview.
 const ROWS: u64 = 10;
 const ROWS_MAX: u64 = 100;
 
@@ -146,7 +147,8 @@ impl From<ShapedColumn> for ColumnReport {
             conversions,
             ..
         } = column;
-        let (kind, mend) = (column.kind.to_string(), column.mend.map(|kind| kind.to_string()));
+        let kind = column.kind.to_string();
+        let mend = column.mend.map(|kind| kind.to_string());
         ColumnReport {
             path,
             name,
@@ -163,16 +165,18 @@ impl From<ShapedColumn> for ColumnReport {
     }
 }
 
-pub(super) fn list(call: &Call, showing: Showing) -> Result<Json<StreamsReport>, Problem> {
+pub(super) fn list(call: &Call, params: Showing) -> Result<Json<StreamsReport>, Problem> {
     let mut report = call.api.daemon.report_on_streams().ok_or_else(Problem::no_streams)?;
     report.streams.retain(|row| call.sender.rights.has_for(Scope::Read, &row.name));
-    report.streams.iter_mut().for_each(|row| showing.apply(row));
+    for row in &mut report.streams {
+        params.apply(row);
+    }
     Ok(Json(report))
 }
 
 pub(super) async fn show(
     Call { api, stream, sender, .. }: Call,
-    showing: Showing,
+    params: Showing,
 ) -> Result<Json<StreamReport>, Problem> {
     let name = stream.unwrap_or_default();
     if let Some(similar) = api.streams().name_of_table(&streams::table_of(&name))
@@ -183,36 +187,38 @@ pub(super) async fn show(
             streams::Error::NoStream(format!("there is no stream {name}, but there is {similar}")).into()
         );
     }
-    report(&api, &name, showing).await
+    report(&api, &name, params).await
 }
 
 pub(super) async fn rows(
     Call { api, stream, .. }: Call,
     Peeking { limit }: Peeking,
 ) -> Result<Json<RowsReport>, Problem> {
-    let count = Some(limit.map_or(ROWS, |limit| limit.0)).filter(|count| *count <= ROWS_MAX);
-    let count = count.and_then(|count| usize::try_from(count).ok());
-    let count = count
-        .ok_or_else(|| Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows")))?;
-    // Each of these has a thread and a row group in memory.
-    let _place = api.peekers.take()?;
+    let count = match usize::try_from(limit.map_or(ROWS, |limit| limit.0)) {
+        Ok(count) if count as u64 <= ROWS_MAX => count,
+        _ => return Err(Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows"))),
+    };
+    // Previews are limited, because each occupies a thread and holds a Parquet row group in memory.
+    let _permit = api.peekers.take()?;
     let NewestRows { columns, rows, .. } =
         api.streams().get(&stream.unwrap_or_default())?.newest_rows(count).await?;
     Ok(Json(RowsReport { columns, rows }))
 }
 
-async fn report(api: &Api, name: &str, showing: Showing) -> Result<Json<StreamReport>, Problem> {
-    let all = api.streams();
-    let (stream, namespace) = (all.get(name)?, all.site().ok_or_else(Problem::no_streams)?.namespace.clone());
+async fn report(api: &Api, name: &str, params: Showing) -> Result<Json<StreamReport>, Problem> {
+    let streams = api.streams();
+    let stream = streams.get(name)?;
+    let namespace = streams.site().ok_or_else(Problem::no_streams)?.namespace.clone();
     let table = stream.snapshot().await;
     let erasing = Some(stream.erasing().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
     let Json(mut report) = blocking(move || describe(&stream, &namespace, &table, erasing)).await?;
-    showing.apply(&mut report.row);
+    params.apply(&mut report.row);
     report.notes.extend(api.daemon.refusals.notes(name));
     Ok(Json(report))
 }
 
-/// The log can be shown whatever the store does.
+/// Builds the report of a stream. If the table cannot be read, the error becomes a note, and the log's state is still
+/// reported.
 fn describe(
     stream: &Stream,
     namespace: &str,
@@ -220,25 +226,30 @@ fn describe(
     erasing: Option<Erasing>,
 ) -> Result<Json<StreamReport>, Problem> {
     let about = stream.about()?;
-    let shape = table.as_ref().ok().and_then(|table| table.shape());
-    let failure = table.as_ref().err().map(|error| format!("the table cannot be read: {error}"));
-    let columns = shape.map(Shape::columns).unwrap_or_default();
-    let notes =
-        shape.into_iter().flat_map(|shape| shape.notes_on(stream.name())).chain(wrapped::note(&columns));
-    let pins = shape.into_iter().flat_map(|shape| stream.pins_missing_in(shape)).map(|pin| {
-        format!(
-            "the pin of {} as {} is under way, and no record is sealed until it ends",
-            pin.path(),
-            pin.kind()
-        )
-    });
+    let schema = table.as_ref().ok().and_then(|table| table.shape());
+    let columns = schema.map(Shape::columns).unwrap_or_default();
+    let mut notes = Vec::new();
+    if let Err(error) = table {
+        notes.push(format!("the table cannot be read: {error}"));
+    }
+    if let Some(schema) = schema {
+        for pin in stream.pins_missing_in(schema) {
+            notes.push(format!(
+                "the pin of {} as {} is under way, and no record is sealed until it ends",
+                pin.path(),
+                pin.kind()
+            ));
+        }
+        notes.extend(schema.notes_on(stream.name()));
+    }
+    notes.extend(wrapped::note(&columns));
     Ok(Json(StreamReport {
         row: StreamRow::of(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: about.id,
         store: without_secrets(&about.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
-        notes: failure.into_iter().chain(pins).chain(notes).collect(),
+        notes,
         expire: about.settings.upkeep.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::all_of(&about.settings),
         erasing: erasing.map(ErasingReport::from),
@@ -249,8 +260,9 @@ pub(super) async fn pin(
     call: Call,
     Pinning { column, kind }: Pinning,
 ) -> Result<Json<StreamReport>, Problem> {
-    let (all, name) = (call.api.streams(), name_in(&call));
-    all.change(To::Name(name), Pin::new(&column, &kind).map_err(Problem::invalid)?).await?;
+    let name = name_in(&call);
+    let pin = Pin::new(&column, &kind).map_err(Problem::invalid)?;
+    call.api.streams().change(To::Name(name), pin).await?;
     report(&call.api, name, Showing { last_hour: None }).await
 }
 
@@ -264,7 +276,8 @@ pub(super) async fn resume(call: Call, _: Nothing) -> Result<Json<Resumed>, Prob
 }
 
 pub(super) async fn remove(call: Call, Removing { dry_run, id }: Removing) -> Result<Json<Removed>, Problem> {
-    let (streams, name) = (call.api.streams(), name_in(&call));
+    let streams = call.api.streams();
+    let name = name_in(&call);
     if is_on(dry_run.as_ref()) {
         let id = streams.get(name)?.about()?.id.unwrap_or_else(|| NO_ID.to_owned());
         return Ok(Json(Removed { removed: name.to_owned(), id: Some(id) }));

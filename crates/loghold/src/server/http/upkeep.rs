@@ -1,4 +1,5 @@
-//! The routes by which rows leave a stream's table: erasures, and the loss of files.
+//! Handlers that remove rows from a stream's table: erasure of individual records (for GDPR, for example), and
+//! accepting the loss of damaged files.
 
 use quantity::milliseconds;
 use schemars::JsonSchema;
@@ -11,7 +12,7 @@ use crate::server::http::call::{Call, blocking};
 use crate::server::http::parameters::{At, Nothing, Switch, is_on};
 use crate::server::http::reply::{Json, Problem};
 
-/// Room for the most records, each with 20 digits and some white space.
+/// Fits the maximum number of record ids, each with 20 digits and some white space.
 const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
 
 const BEYOND_REACH: [&str; 3] = [
@@ -63,7 +64,7 @@ impl From<Erasing> for ErasingReport {
             opened_ms,
             ..
         } = erasing;
-        let (files_stay_ms, beyond_reach) = (files_stay_for.map(milliseconds), BEYOND_REACH.into());
+        let files_stay_ms = files_stay_for.map(milliseconds);
         ErasingReport {
             in_table,
             in_files,
@@ -76,7 +77,7 @@ impl From<Erasing> for ErasingReport {
             as_of: None,
             opened_ms,
             failure,
-            beyond_reach,
+            beyond_reach: BEYOND_REACH.into(),
         }
     }
 }
@@ -95,22 +96,26 @@ pub(super) async fn erase(
     Trying { dry_run, as_of }: Trying,
 ) -> Result<Json<ErasingReport>, Problem> {
     let Call { api, headers, body, stream, .. } = call;
-    let (body, _share) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
-    let unread = |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
-    let records: Vec<u64> = serde_json::from_slice(&body).map_err(unread)?;
+    let (body, _reservation) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
+    let invalid_body =
+        |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
+    let records: Vec<u64> = serde_json::from_slice(&body).map_err(invalid_body)?;
     if records.len() > ERASED_MAX {
         return Err(Problem::new("too_large", format!("one erasure takes {ERASED_MAX} records at most")));
     }
     let name = stream.unwrap_or_default();
-    let (stream, named) = (api.streams().get(&name), records.clone());
-    let others_leaving_log = blocking(move || Ok(stream?.others_leaving_with(&named)?)).await;
+    let stream = api.streams().get(&name);
+    let record_ids = records.clone();
+    // An error here fails only a dry run. A real erasure proceeds without this count.
+    let others_leaving_log = blocking(move || Ok(stream?.others_leaving_with(&record_ids)?)).await;
     let as_of = as_of.map(|at| at.0);
     if is_on(dry_run.as_ref()) {
-        let (stream, others_leaving_log) = (api.streams().get(&name)?, others_leaving_log?);
+        let stream = api.streams().get(&name)?;
+        let others_leaving_log = others_leaving_log?;
         let erasing = stream.erasing().await?;
-        let (place, keys) =
+        let (position, keys) =
             blocking(move || Ok((stream.last_place(as_of)?, stream.keys_reverted_by(&records)?))).await?;
-        let as_of = place.map(|place| place.to_string());
+        let as_of = position.map(|position| position.to_string());
         return Ok(Json(ErasingReport {
             others_leaving_log,
             keys_reverted: Some(keys),
@@ -126,11 +131,13 @@ pub(super) async fn erasures(
     Call { api, stream, .. }: Call,
     _: Nothing,
 ) -> Result<Json<ErasingReport>, Problem> {
-    Ok(Json(api.streams().get(&stream.unwrap_or_default())?.erasing().await?.into()))
+    let stream = api.streams().get(&stream.unwrap_or_default())?;
+    Ok(Json(stream.erasing().await?.into()))
 }
 
 pub(super) async fn loss(Call { api, stream, .. }: Call, _: Nothing) -> Result<Json<LossReport>, Problem> {
-    Ok(Json(LossReport::of_stream(api.streams().get(&stream.unwrap_or_default())?.losses().await?)))
+    let stream = api.streams().get(&stream.unwrap_or_default())?;
+    Ok(Json(LossReport::of_stream(stream.losses().await?)))
 }
 
 pub(super) async fn accept_loss(

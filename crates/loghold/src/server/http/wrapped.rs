@@ -1,9 +1,11 @@
-//! Notices a table whose records look like whole batches, and says how to send those. Pure.
+//! Detects from a table's schema that whole batches were appended as single records, and suggests how to send them
+//! instead. No I/O.
 
 use quantity::shell_word;
 use sealer::{Kind, ShapedColumn};
 
-/// The keys under which well-known senders have their events, in lower case. An order has `items`, so that is not here.
+/// Lower-case keys under which well-known senders nest their events. `items` is absent, because single records such as
+/// orders have it too.
 const BATCHES: [&str; 13] = [
     "records",
     "batch",
@@ -20,6 +22,7 @@ const BATCHES: [&str; 13] = [
     "value",
 ];
 
+/// Returns a hint for the user if the columns look like OTLP requests, Elasticsearch bulk actions, or wrapped batches.
 pub(super) fn note(columns: &[ShapedColumn]) -> Option<String> {
     let has = |path: &str| columns.iter().any(|column| column.path == path);
     if ["resourceLogs", "resourceSpans", "resourceMetrics"].into_iter().any(has) {
@@ -30,11 +33,11 @@ pub(super) fn note(columns: &[ShapedColumn]) -> Option<String> {
             "records look like the actions of Elasticsearch's _bulk: send such a body to /_bulk".to_owned(),
         );
     }
-    let values = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
+    let leaves = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
     let is_batch = |key: &&str| {
         let prefix = format!("{key}[].");
         let (within, others): (Vec<_>, Vec<_>) =
-            values.clone().partition(|column| column.path.starts_with(&prefix));
+            leaves.clone().partition(|column| column.path.starts_with(&prefix));
         !within.is_empty()
             && (others.is_empty()
                 || (BATCHES.contains(&&*key.to_ascii_lowercase()) && 2 * within.len() >= others.len()))
