@@ -1,5 +1,5 @@
-//! Opens buckets of S3 and compatible services, of Google Cloud Storage and of Azure. No other crate reads
-//! their settings and credentials.
+//! Creates `object_store` clients for S3 (and compatible services), Google Cloud Storage and Azure. No other crate
+//! reads their settings and credentials.
 //!
 //! ```
 //! let variables = [("AWS_ENDPOINT", "http://127.0.0.1:9000"), ("AWS_ALLOW_HTTP", "true"), ("AWS_SKIP_SIGNATURE", "true")];
@@ -39,14 +39,14 @@ pub use stored::Stored;
 pub use trust::{Trust, is_http_allowed};
 pub use verbatim::OWN_VIA;
 
-/// The schemes of URLs that name a bucket.
+/// The URL schemes of the supported object stores.
 pub const SCHEMES: [&str; 4] = ["s3", "gs", "az", "abfs"];
 
-/// Variables that begin like this are settings, and so are a few others.
+/// Environment variables with these prefixes, and those in the next list, are object store settings.
 const PREFIXES: [&str; 3] = ["aws_", "google_", "azure_"];
 const OTHERS: [&str; 3] = ["home", "service_account", "identity_endpoint"];
 
-/// Settings that have to be URLs. `THE_ENDPOINT` stands for one that the caller gives.
+/// Settings whose values must be URLs. `ENDPOINT_OVERRIDE` is the placeholder name for [`Access::endpoint`].
 const ENDPOINTS: [&str; 9] = [
     "aws_endpoint",
     "aws_endpoint_url",
@@ -60,28 +60,28 @@ const ENDPOINTS: [&str; 9] = [
 ];
 const THE_ENDPOINT: &str = "the endpoint";
 
-/// The settings that may name the endpoint of S3. Of those that are set, the first counts.
+/// The settings that can specify the S3 endpoint, in order of precedence.
 const S3_ENDPOINTS: [&str; 3] = ["aws_endpoint_url_s3", "aws_endpoint_url", "aws_endpoint"];
 
-/// The library limits a whole request to 30 s, however large it is. The sender of a request knows its size,
-/// and limits it.
+/// Effectively disables `object_store`'s default timeout of 30 s per request, which ignores the request's size. Callers
+/// know the size and apply their own timeout.
 const REQUEST_MAX: &str = "1day";
 
 /// The settings for all buckets: endpoints, regions and credentials. Cloning is cheap.
 #[derive(Clone)]
 pub struct Settings {
-    /// By lower-case name. The values may be secrets.
+    /// Pairs of lowercase name and value. The values may be secrets.
     variables: Arc<[(String, String)]>,
 }
 
-/// How to access one bucket.
+/// Client options for one bucket.
 #[derive(Debug)]
 pub struct Access<C = Trust> {
-    /// How long a store may send nothing during a request; `None` for no limit.
+    /// The read timeout: how long the store may send nothing during a request. `None` disables it.
     pub silence_max: Option<Duration>,
-    /// Replaces the endpoint of the settings, whichever variable names that.
+    /// Overrides the endpoint from the environment, regardless of which variable sets it.
     pub endpoint: Option<String>,
-    /// How often and how long a request is repeated.
+    /// The retry policy for failed requests.
     pub retry: RetryConfig,
     /// Creates the HTTP client that sends the requests.
     pub connector: C,
@@ -98,16 +98,16 @@ impl Default for Access {
     }
 }
 
-/// The settings of a scheme are incomplete or invalid. The library's own reason is left out, because it may
-/// contain secrets.
+/// The settings for a scheme are incomplete or invalid. The message omits `object_store`'s own error, which may contain
+/// secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct WrongSettings(String);
 
 impl Settings {
-    /// Reads the environment: variables such as `AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`,
-    /// `GOOGLE_SERVICE_ACCOUNT` and `AZURE_STORAGE_ACCOUNT_NAME`. If it has no keys for S3, those of the
-    /// profile `AWS_PROFILE` are used, or of `default`.
+    /// Reads environment variables such as `AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, `GOOGLE_SERVICE_ACCOUNT`
+    /// and `AZURE_STORAGE_ACCOUNT_NAME`. Without S3 credentials in the environment, the profile named by `AWS_PROFILE`
+    /// is used, or else the `default` profile.
     pub fn from_environment() -> Settings {
         let variables = std::env::vars_os();
         Settings::from_variables(
@@ -115,19 +115,21 @@ impl Settings {
         )
     }
 
-    /// Creates settings from pairs with the names of environment variables. Empty values are ignored.
+    /// Creates settings from pairs of environment variable name and value. Empty values are ignored.
     pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> Settings {
-        let is_ours =
+        let is_setting =
             |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix)) || OTHERS.contains(&name);
         let variables = variables.into_iter();
         let variables = variables.map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()));
-        Settings { variables: variables.filter(|(name, value)| is_ours(name) && !value.is_empty()).collect() }
+        Settings {
+            variables: variables.filter(|(name, value)| is_setting(name) && !value.is_empty()).collect(),
+        }
     }
 
-    /// Returns a client for a bucket. It connects when it sends its first request.
+    /// Creates a client for a bucket. The client connects lazily, on its first request.
     ///
     /// # Errors
-    /// When the settings are not sufficient for this scheme, or the scheme is not one of [`SCHEMES`].
+    /// Fails if the settings are insufficient for the scheme, or the scheme is not one of [`SCHEMES`].
     pub fn open<C: HttpConnector>(
         &self,
         scheme: &str,
@@ -137,13 +139,14 @@ impl Settings {
         self.open_with_lists(scheme, bucket, access).map(|(store, _)| store)
     }
 
-    /// Returns the endpoint of S3 that the variables name, if they do.
+    /// Returns the S3 endpoint set in the environment, if any.
     pub fn s3_endpoint(&self) -> Option<&str> {
-        let value = |name: &&str| self.variables.iter().rfind(|(known, _)| known == name);
+        let value = |name: &&str| self.variables.iter().rfind(|(key, _)| key == name);
         S3_ENDPOINTS.iter().find_map(value).map(|(_, value)| value.as_str())
     }
 
-    /// Like [`Settings::open`], and also returns the bucket's lists. They need [`Trust`] as the connector.
+    /// Like [`Settings::open`], but also returns a client for paginated listing, which requires [`Trust`] as the
+    /// connector.
     ///
     /// # Errors
     /// As for [`Settings::open`].
@@ -155,12 +158,14 @@ impl Settings {
     ) -> Result<(Arc<dyn ObjectStore>, Lists), WrongSettings> {
         let profile = if scheme == "s3" { profile::settings(&self.variables) } else { Ok(Vec::new()) };
         let profile = profile.map_err(WrongSettings)?;
-        let silence_max = access.silence_max.map(|time| format!("{}ms", time.as_millis()));
-        let given = profile.iter().chain(self.variables.iter());
-        // If a setting occurs twice, the last one counts.
+        let configured = profile.iter().chain(self.variables.iter());
+        let read_timeout = access.silence_max.map(|timeout| format!("{}ms", timeout.as_millis()));
+        // Later entries override earlier ones.
         let mut settings = vec![("timeout", REQUEST_MAX)];
-        settings.extend(silence_max.iter().map(|time| ("read_timeout", time.as_str())));
-        settings.extend(given.map(|(name, value)| (name.as_str(), value.as_str())));
+        if let Some(read_timeout) = &read_timeout {
+            settings.push(("read_timeout", read_timeout.as_str()));
+        }
+        settings.extend(configured.map(|(name, value)| (name.as_str(), value.as_str())));
         if let Some(endpoint) = &access.endpoint {
             settings.retain(|(name, _)| !S3_ENDPOINTS.contains(name));
             settings.push((THE_ENDPOINT, endpoint));
@@ -173,10 +178,10 @@ impl Settings {
         Proxies::from_environment().map_err(|error| WrongSettings(error.to_string()))?;
         macro_rules! open {
             ($builder:ty, $with_bucket:ident, $endpoint:literal) => {{
-                let named = |name| if name == THE_ENDPOINT { $endpoint } else { name };
+                let config_key = |name| if name == THE_ENDPOINT { $endpoint } else { name };
                 let builder = settings
                     .into_iter()
-                    .fold(<$builder>::new(), |builder, (name, value)| match named(name).parse() {
+                    .fold(<$builder>::new(), |builder, (name, value)| match config_key(name).parse() {
                         Ok(key) => builder.with_config(key, value),
                         // The setting belongs to another scheme.
                         Err(_) => builder,
@@ -195,22 +200,24 @@ impl Settings {
             _ => None,
         };
         opened.ok_or_else(|| {
-            let what = format!("the settings of {scheme} in the environment are not complete or not valid");
-            WrongSettings(what)
+            let message =
+                format!("the settings of {scheme} in the environment are not complete or not valid");
+            WrongSettings(message)
         })
     }
 }
 
-/// Returns what is wrong with a setting. The library would not check it before it signs the first request,
-/// and would panic there.
+/// Returns an error message if a setting is invalid. `object_store` does not validate these values, and would panic
+/// when it signs the first request.
 fn flaw(name: &str, value: &str) -> Option<String> {
-    let shown = name.to_ascii_uppercase();
+    let display_name = name.to_ascii_uppercase();
     if name.starts_with("aws_") && value.chars().any(char::is_control) {
-        return Some(format!("{shown} has a line break or another control character in it"));
+        return Some(format!("{display_name} has a line break or another control character in it"));
     }
     let is_url =
         || Url::parse(value).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-    (ENDPOINTS.contains(&name) && !is_url()).then(|| format!("{shown} is not of the form https://HOST"))
+    (ENDPOINTS.contains(&name) && !is_url())
+        .then(|| format!("{display_name} is not of the form https://HOST"))
 }
 
 impl fmt::Debug for Settings {

@@ -1,4 +1,4 @@
-//! `Lists`: asks a bucket for one page of a list at a time, with the bucket's own prefixes and tokens.
+//! Paginated bucket listing that passes prefixes and continuation tokens through to the store.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use object_store::{Extensions, Result};
 use crate::page::{Line, Page, Query};
 use crate::verbatim::Lines;
 
-/// The lists of a bucket, or of a folder in it. Cloning is cheap.
+/// Lists a bucket, or a folder in it, one page at a time. Cloning is cheap.
 #[derive(Clone)]
 pub struct Lists {
     store: Arc<dyn PaginatedListStore>,
-    /// Empty, or the folder with a slash at its end.
+    /// The folder's key prefix with a trailing slash, or empty for the whole bucket.
     root: Arc<str>,
 }
 
@@ -23,43 +23,46 @@ impl Lists {
         Lists { store, root: "".into() }
     }
 
-    /// Returns the lists of a folder. Their keys begin below it.
+    /// Restricts listing to a folder. Keys in queries and results are relative to that folder.
     #[must_use]
     pub fn below(self, folder: &Path) -> Lists {
         if folder.as_ref().is_empty() { self } else { Lists { root: format!("{folder}/").into(), ..self } }
     }
 
-    /// Returns a page, which takes one request. Keys that are not plain paths are left out, because they cannot
-    /// be read.
+    /// Fetches one page with a single request. Keys that are not valid `object_store` paths are omitted, because their
+    /// objects cannot be read.
     pub async fn page(&self, query: &Query) -> Result<Page> {
         let prefix = format!("{}{}", self.root, query.prefix);
-        let is_after = query.token.is_none() && !query.after.is_empty();
-        // If the last line was a group, all of its keys come before this character.
-        let is_after_group = query.needs_order && query.group_of(&query.after) == Some(&query.after);
-        let beyond = if is_after_group { "\u{10ffff}" } else { "" };
+        let has_start_after = query.token.is_none() && !query.after.is_empty();
+        // To resume after a common prefix, append the highest code point, which sorts after all keys under that prefix.
+        let is_after_common_prefix = query.needs_order && query.group_of(&query.after) == Some(&query.after);
+        let suffix = if is_after_common_prefix { "\u{10ffff}" } else { "" };
         let mut extensions = Extensions::new();
         extensions.insert(Lines::default());
         let options = PaginatedListOptions {
-            offset: is_after.then(|| format!("{}{}{beyond}", self.root, query.after)),
+            offset: has_start_after.then(|| format!("{}{}{suffix}", self.root, query.after)),
             delimiter: (!query.delimiter.is_empty()).then(|| query.delimiter.clone().into()),
             max_keys: Some(query.lines_max),
             page_token: query.token.clone(),
             extensions,
         };
-        let mut found =
-            self.store.list_paginated(Some(&*prefix).filter(|prefix| !prefix.is_empty()), options).await?;
-        let Lines(mut lines) = found.result.extensions.remove().unwrap_or_default();
-        // The library has only read the elements that were not understood before it.
-        lines.extend(found.result.objects.into_iter().map(Line::from));
-        let below = |line: Line| Some(Line { key: line.key.strip_prefix(&*self.root)?.to_owned(), ..line });
-        let mut lines: Vec<Line> = lines.into_iter().filter_map(below).collect();
-        let last = lines.iter().map(|line| &line.key).max().cloned();
-        let is_readable = |line: &Line| line.is_plain() || (line.object.is_none() && query.delimiter != "/");
-        // Azure begins with the key itself.
-        let is_repeated =
-            |line: &Line| is_after && line.key == query.after && (line.object.is_some() || is_after_group);
-        lines.retain(|line| is_readable(line) && !is_repeated(line));
-        Ok(Page { lines, token: found.page_token.filter(|token| !token.is_empty()), last })
+        let prefix = if prefix.is_empty() { None } else { Some(prefix.as_str()) };
+        let mut response = self.store.list_paginated(prefix, options).await?;
+        let Lines(mut lines) = response.result.extensions.remove().unwrap_or_default();
+        // `object_store` has parsed only the XML elements that our HTTP client could not.
+        lines.extend(response.result.objects.into_iter().map(Line::from));
+        let strip_root =
+            |entry: Line| Some(Line { key: entry.key.strip_prefix(&*self.root)?.to_owned(), ..entry });
+        let mut lines: Vec<Line> = lines.into_iter().filter_map(strip_root).collect();
+        let last = lines.iter().map(|entry| &entry.key).max().cloned();
+        let is_readable =
+            |entry: &Line| entry.is_plain() || (entry.object.is_none() && query.delimiter != "/");
+        // Azure's start key is inclusive.
+        let is_start_key = |entry: &Line| {
+            has_start_after && entry.key == query.after && (entry.object.is_some() || is_after_common_prefix)
+        };
+        lines.retain(|entry| is_readable(entry) && !is_start_key(entry));
+        Ok(Page { lines, token: response.page_token.filter(|token| !token.is_empty()), last })
     }
 }
 

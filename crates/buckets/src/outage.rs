@@ -1,4 +1,4 @@
-//! `Outage`: whether a store answers. While it does not, requests can be answered from memory.
+//! `Outage`: a circuit breaker for an object store. While the store is unreachable, callers can serve cached responses.
 
 use std::future::Future;
 use std::pin::pin;
@@ -14,47 +14,58 @@ use tokio::time::Instant;
 use crate::reader::Away;
 use crate::reason::Reason;
 
-/// How long a store may take to answer a request that costs it nothing, and how often a store that is away
-/// gets one. A slow store is not away.
+/// The timeout for a probe, which is a request that costs the store almost nothing. A store that is slow but responds to
+/// probes is not considered unreachable.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
+
+/// How often one request may probe an unreachable store.
 const ASK_EVERY: Duration = Duration::from_secs(10);
 
-/// If a request takes longer, another one checks whether the store can be reached at all. With
-/// [`Trust::impatient`](crate::Trust::impatient), a reader waits less than 2 s for a machine that is gone.
+/// When a request takes longer than this, a probe checks whether the store is reachable at all. With
+/// [`Trust::impatient`](crate::Trust::impatient), a reader then waits less than 2 s for a host that is down.
 const REACH_AFTER: Duration = Duration::from_millis(800);
 
-/// If this request is not answered either, the store is silent. It may be slow, or it may have failed.
+/// When the reachability probe takes longer than this, the store counts as *silent*: either slow or down.
 const SILENT_AFTER: Duration = Duration::from_millis(1100);
 
-/// The object that this request asks for. There is none.
+/// The key that probes request. No such object exists.
 const NO_OBJECT: &str = "loghold/is-the-store-there";
 
-/// How soon the next of these requests follows if no reader waits for it.
+/// The interval between the probes of the background task.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
 
-/// How old an answer from memory may be by default.
+/// The default maximum age of a cached response during an outage.
 const MEMORY_MAX: Duration = Duration::from_hours(24);
 
-/// The state of a store that may be away. While it is, readers do not wait for it, except for one now and
-/// then.
+/// A circuit breaker for an object store. While the store is unreachable, requests fail fast, except for an occasional
+/// one that probes the store.
 #[derive(Debug)]
 pub struct Outage {
-    /// When the store is asked again, and why it did not answer. `None` while it answers.
-    away: Mutex<Option<(Duration, String)>>,
+    /// `None` while the store is reachable.
+    away: Mutex<Option<OpenCircuit>>,
     memory_max: Duration,
     from_memory: AtomicU64,
     is_possible: bool,
-    /// Fails soon if the store cannot be reached.
+    /// A client without retries that fails fast if the store is unreachable.
     quick: Option<Arc<dyn ObjectStore>>,
-    /// Until when the store counts as silent. It has not answered for two seconds, and may still be only slow.
+    /// The store counts as silent until this time: it has not responded for two seconds, but may only be slow.
     silent_until: Mutex<Option<Instant>>,
-    /// Whether a task asks the store while it is away, so that no reader has to.
+    /// Whether a background task probes the store during an outage, so that readers never have to.
     is_watched: AtomicBool,
-    /// Tells this task that the store has just been found to be away.
+    /// Wakes the background task when an outage begins.
     gone: Notify,
-    /// Tells the readers that wait for the store that it is silent. If it returns an error, each of them gets
-    /// its own.
+    /// Aborts all pending requests once the store is found to be unresponsive. Not used when the store returns errors,
+    /// so that each request gets its own error.
     silent: Notify,
+}
+
+/// The state of the circuit breaker during an outage.
+#[derive(Debug)]
+struct OpenCircuit {
+    /// When the next request may probe the store.
+    retry_at: Duration,
+    /// Why the store is considered unreachable.
+    reason: String,
 }
 
 impl Default for Outage {
@@ -64,7 +75,7 @@ impl Default for Outage {
 }
 
 impl Outage {
-    /// Returns the state of a store whose last answers count for this long while it is away.
+    /// Creates a circuit breaker that allows cached responses up to the given age during an outage.
     pub fn remembering(memory_max: Duration) -> Outage {
         Outage {
             away: Mutex::default(),
@@ -79,46 +90,47 @@ impl Outage {
         }
     }
 
-    /// Also notices a machine that is switched off or cut off, with a client that soon gives up then.
+    /// Adds a fail-fast client for probes, to quickly detect a host that is powered off or partitioned.
     #[must_use]
     pub fn reached_by(self, quick: Arc<dyn ObjectStore>) -> Outage {
         Outage { quick: Some(quick), ..self }
     }
 
-    /// Returns the state of a store that is never away, such as a directory. Its errors are returned
-    /// unchanged.
+    /// Creates a disabled circuit breaker, for a store that cannot be unreachable, such as a local directory. Errors
+    /// are passed through unchanged.
     pub fn impossible() -> Outage {
         Outage { is_possible: false, ..Outage::default() }
     }
 
-    /// Returns true if an answer of this age still counts.
+    /// Returns whether a cached response of this age may still be served.
     pub fn remembers(&self, age: Duration) -> bool {
         age <= self.memory_max
     }
 
-    /// Returns how old an answer from memory may be. `None` if the store is never away.
+    /// Returns the maximum age of a cached response, or `None` if the circuit breaker is disabled.
     pub fn memory_max(&self) -> Option<Duration> {
         self.is_possible.then_some(self.memory_max)
     }
 
-    /// Counts a request that was answered from memory.
+    /// Counts a request that was served from the cache during an outage.
     pub fn count_from_memory(&self) {
         self.from_memory.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns how many requests were answered from memory.
+    /// Returns how many requests were served from the cache during outages.
     pub fn answers_from_memory(&self) -> u64 {
         self.from_memory.load(Ordering::Relaxed)
     }
 
-    /// Sends a request to the store. Returns `None` while the store does not answer. If `call` takes longer
-    /// than `patience`, it is waited for as long as the store answers `probe`, which should cost it nothing.
-    /// If `call` fails while the store answers other requests, the error is the caller's alone.
-    /// `now` is a clock that never goes back.
+    /// Runs the request `call` through the circuit breaker. Returns `None` if the store is unreachable.
+    ///
+    /// If `call` takes longer than `timeout`, it is awaited for as long as the store responds to `probe`, which should
+    /// be a cheap request. If `call` fails while probes succeed, its error is returned and no outage begins. `now` is a
+    /// monotonic clock.
     pub async fn ask<T, P, A>(
         &self,
         now: impl Fn() -> Duration,
-        patience: Duration,
+        timeout: Duration,
         call: impl Future<Output = Result<T, Error>>,
         probe: impl Fn() -> P,
     ) -> Option<Result<T, Error>>
@@ -137,33 +149,34 @@ impl Outage {
             }
             *self.away() = None;
         }
-        let (mut call, mut silent) = (pin!(call), pin!(self.silent.notified()));
+        let mut call = pin!(call);
+        let mut silent = pin!(self.silent.notified());
         let mut unreached = pin!(self.unreached());
         loop {
             let (is_silent, reason) = tokio::select! {
                 biased;
-                answer = &mut call => match trouble(&answer) {
+                result = &mut call => match trouble(&result) {
                     Some(reason) if !self.is_there(&probe).await => (false, reason.to_string()),
                     _ => {
                         *self.silent_until() = None;
-                        return Some(answer);
+                        return Some(result);
                     }
                 },
-                // Another caller has waited long enough.
+                // Another request has already found the store unresponsive.
                 () = &mut silent => return None,
                 reason = &mut unreached => (true, reason),
-                is_there = async {
-                    tokio::time::sleep(patience).await;
+                is_reachable = async {
+                    tokio::time::sleep(timeout).await;
                     answers(&probe).await
                 } => {
-                    if is_there {
+                    if is_reachable {
                         continue;
                     }
                     (true, "it takes requests, and is silent".to_owned())
                 }
             };
             *self.silent_until() = None;
-            *self.away() = Some((now().saturating_add(ASK_EVERY), reason));
+            *self.away() = Some(OpenCircuit { retry_at: now().saturating_add(ASK_EVERY), reason });
             self.gone.notify_one();
             if is_silent {
                 self.silent.notify_waiters();
@@ -172,33 +185,33 @@ impl Outage {
         }
     }
 
-    /// Returns true if the store answers a request that concerns no object. The quick client does not repeat
-    /// it, so a store that fails everything is soon known to be away.
-    async fn is_there<P, A>(&self, other: &impl Fn() -> P) -> bool
+    /// Returns whether the store responds to a probe. Prefers the fail-fast client, which does not retry, so that a
+    /// store that fails every request is detected quickly.
+    async fn is_there<P, A>(&self, fallback_probe: &impl Fn() -> P) -> bool
     where
         P: Future<Output = Result<A, Error>>,
     {
         match &self.quick {
             Some(quick) => answers(&|| probe(&**quick)).await,
-            None => answers(other).await,
+            None => answers(fallback_probe).await,
         }
     }
 
-    /// Returns after two seconds if the store answers nothing at all, and never returns otherwise. A store that
-    /// is only slow may still answer later.
+    /// Completes after two seconds if the store does not respond even to a probe, and otherwise stays pending. A store
+    /// that is only slow may still respond later.
     pub async fn silence(&self) {
         tokio::time::sleep(REACH_AFTER).await;
         if let Some(quick) = &self.quick
             && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
         {
-            // By then it is known whether the store is away.
+            // By this deadline, a full probe has decided whether the store is unreachable.
             *self.silent_until() = Some(Instant::now() + ASK_EVERY);
             return;
         }
         std::future::pending::<()>().await;
     }
 
-    /// Returns true while the store is silent and it is not known yet whether it is away.
+    /// Returns whether the store is unresponsive, but an outage has not been confirmed yet.
     pub fn is_silent(&self) -> bool {
         self.silent_until().is_some_and(|until| Instant::now() < until)
     }
@@ -207,14 +220,14 @@ impl Outage {
         self.silent_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the reason when the store cannot be reached, and never returns otherwise.
+    /// Completes with the reason if the fail-fast client cannot reach the store, and otherwise stays pending.
     async fn unreached(&self) -> String {
         tokio::time::sleep(REACH_AFTER).await;
         if let Some(quick) = &self.quick
             && let Err(error) = probe(&**quick).await
         {
             let reason = Reason::of(&error);
-            // A status is an answer, and so is a refusal.
+            // An HTTP status or a permanent error does not indicate an unreachable store.
             if reason.is_transient() && reason.status().is_none() {
                 return reason.to_string();
             }
@@ -222,8 +235,8 @@ impl Outage {
         std::future::pending().await
     }
 
-    /// Asks the store again and again while it is away, and never returns. In the meantime readers are
-    /// answered from memory without waiting.
+    /// Runs forever, and probes the store periodically during outages. While this runs, requests during an outage fail
+    /// immediately instead of probing.
     pub async fn watch<P, A>(&self, probe: impl Fn() -> P)
     where
         P: Future<Output = Result<A, Error>>,
@@ -240,58 +253,58 @@ impl Outage {
         }
     }
 
-    /// Returns why the store did not answer the last request, if it did not.
+    /// Returns the cause of the current outage, if there is one.
     pub fn reason(&self) -> Option<String> {
-        self.away().as_ref().map(|(_, reason)| reason.clone())
+        self.away().as_ref().map(|circuit| circuit.reason.clone())
     }
 
-    /// Returns the error for a request that cannot be answered from memory, while the store does not answer.
+    /// Returns the error for a request that cannot be served from the cache during an outage.
     pub fn error(&self) -> Error {
         Error::Generic { store: "buckets", source: Box::new(Away(self.reason().unwrap_or_default())) }
     }
 
-    /// Returns true if the store did not answer the last request.
+    /// Returns whether the store is currently considered unreachable.
     pub fn is_away(&self) -> bool {
         self.away().is_some()
     }
 
-    fn away(&self) -> MutexGuard<'_, Option<(Duration, String)>> {
+    fn away(&self) -> MutexGuard<'_, Option<OpenCircuit>> {
         self.away.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this caller may ask the store. While the store is away, only one caller may do so now and
-    /// then.
+    /// Returns whether the caller may send a request. During an outage, only one caller per retry interval may (the
+    /// half-open state of a circuit breaker).
     fn may_ask(&self, now: Duration) -> bool {
-        let mut away = self.away();
-        let Some((ask_at, _)) = away.as_mut() else { return true };
-        let may_ask = *ask_at <= now && !self.is_watched.load(Ordering::Relaxed);
-        if may_ask {
-            // The other callers do not wait together with this one.
-            *ask_at = now.saturating_add(ASK_EVERY);
+        let mut state = self.away();
+        let Some(circuit) = state.as_mut() else { return true };
+        let is_allowed = circuit.retry_at <= now && !self.is_watched.load(Ordering::Relaxed);
+        if is_allowed {
+            // Other callers keep failing fast while this caller probes.
+            circuit.retry_at = now.saturating_add(ASK_EVERY);
         }
-        may_ask
+        is_allowed
     }
 }
 
-/// Returns true if the store answers a request that costs it nothing.
+/// Returns whether a probe completes in time and without a transient error.
 async fn answers<P, A>(probe: &impl Fn() -> P) -> bool
 where
     P: Future<Output = Result<A, Error>>,
 {
-    let answer = tokio::time::timeout(ANSWER_MAX, probe()).await;
-    answer.is_ok_and(|answer| trouble(&answer).is_none())
+    let result = tokio::time::timeout(ANSWER_MAX, probe()).await;
+    result.is_ok_and(|result| trouble(&result).is_none())
 }
 
-/// Returns the reason of an error that may pass.
-fn trouble<T>(answer: &Result<T, Error>) -> Option<Reason> {
-    answer.as_ref().err().map(Reason::of).filter(Reason::is_transient)
+/// Returns the cause of a failed request if the failure is transient.
+fn trouble<T>(result: &Result<T, Error>) -> Option<Reason> {
+    result.as_ref().err().map(Reason::of).filter(Reason::is_transient)
 }
 
-/// Sends the request that shows whether a store answers. It concerns none of the store's objects, so no single
-/// object can make the store seem away.
+/// Sends a health probe: a HEAD request for a nonexistent key. It touches no real object, so a problem with a single
+/// object cannot look like an outage.
 ///
 /// # Errors
-/// A store that answers has no such object, or refuses the request.
+/// A healthy store also returns an error: not found, or access denied.
 pub async fn probe(store: &dyn ObjectStore) -> Result<(), Error> {
     store.head(&Path::from(NO_OBJECT)).await.map(drop)
 }
@@ -302,8 +315,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_store_that_is_away_is_asked_now_and_then() {
-        let (outage, patience) = (Outage::default(), Duration::from_secs(5));
-        // How long the call and a probe take, and then how long it took until there was an answer, or none.
+        let outage = Outage::default();
+        let timeout = Duration::from_secs(5);
+        // Takes the durations of the request and of a probe. Returns whether there was a response, and the elapsed
+        // seconds.
         let ask = async |at: u64, takes: u64, probe_takes: u64| {
             let wait = async |seconds| {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -311,8 +326,8 @@ mod tests {
             };
             let began = Instant::now();
             let now = || Duration::from_secs(at);
-            let answer = outage.ask(now, patience, wait(takes), || wait(probe_takes)).await;
-            (answer.is_some(), began.elapsed().as_secs())
+            let response = outage.ask(now, timeout, wait(takes), || wait(probe_takes)).await;
+            (response.is_some(), began.elapsed().as_secs())
         };
         assert_eq!(ask(0, 4, 60).await, (true, 4));
         assert_eq!(ask(1, 60, 0).await, (true, 60), "it is slow, and answers");
@@ -329,8 +344,8 @@ mod tests {
     async fn one_request_that_fails_is_no_outage() {
         let outage = Outage::default();
         let fails = async || Err::<(), _>(Error::Generic { store: "S3", source: "it broke off".into() });
-        let answer = outage.ask(Duration::default, ANSWER_MAX, fails(), async || Ok(())).await;
-        assert!(answer.is_some_and(|answer| answer.is_err()) && !outage.is_away());
+        let response = outage.ask(Duration::default, ANSWER_MAX, fails(), async || Ok(())).await;
+        assert!(response.is_some_and(|response| response.is_err()) && !outage.is_away());
         assert!(
             outage.ask(Duration::default, ANSWER_MAX, fails(), fails).await.is_none() && outage.is_away()
         );
@@ -339,8 +354,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_reader_waits_for_a_store_that_is_watched() {
         const SECOND: Duration = Duration::from_secs(1);
-        let (outage, began) = (Outage::default(), Instant::now());
-        // It answers again after a minute.
+        let outage = Outage::default();
+        let began = Instant::now();
+        // The store recovers after a minute.
         let probe = async || {
             tokio::time::sleep_until(began + 60 * SECOND).await;
             Ok(())
@@ -348,8 +364,8 @@ mod tests {
         let ask = async |at: u32| {
             tokio::time::sleep(at * SECOND).await;
             let asked = Instant::now();
-            let answer = outage.ask(|| began.elapsed(), 2 * SECOND, probe(), probe).await;
-            (answer.is_some(), asked.elapsed().as_secs())
+            let response = outage.ask(|| began.elapsed(), 2 * SECOND, probe(), probe).await;
+            (response.is_some(), asked.elapsed().as_secs())
         };
         tokio::select! {
             () = outage.watch(probe) => {}

@@ -1,4 +1,5 @@
-//! One page of a list, as a store sends it. Its keys are any text, where `object_store` only has plain paths.
+//! One page of a bucket listing, as the store sent it. Keys are arbitrary strings here, whereas `object_store` accepts
+//! only normalized paths.
 
 use std::borrow::Cow;
 
@@ -6,8 +7,8 @@ use chrono::{DateTime, Utc};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 
-/// The elements of a page, each with the one that contains its key, and whether it is an object. The first two
-/// are of S3 and Google, the others of Azure.
+/// The XML elements of a listing: element name, name of the child that holds the key, and whether it is an object. S3
+/// and Google use the first two, Azure the others.
 const ELEMENTS: [(&str, &str, bool); 4] = [
     ("Contents", "Key", true),
     ("CommonPrefixes", "Prefix", false),
@@ -15,82 +16,88 @@ const ELEMENTS: [(&str, &str, bool); 4] = [
     ("BlobPrefix", "Name", false),
 ];
 
-/// A request for a page.
+/// The parameters of a request for one page of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Query {
-    /// How all keys begin. It may end within a name.
+    /// The prefix of all listed keys. It may end in the middle of a path segment.
     pub prefix: String,
-    /// Keys that have this text after the prefix are shown as one line. It may be empty.
+    /// Keys that contain this string after the prefix are rolled up into a common prefix. Empty for no roll-up.
     pub delimiter: String,
-    /// The list begins after this key.
+    /// The listing starts after this key.
     pub after: String,
-    /// The token of the previous page.
+    /// The continuation token from the previous page.
     pub token: Option<String>,
-    /// The highest number of lines.
+    /// The maximum number of entries.
     pub lines_max: usize,
-    /// Whether the next page will be asked for by the last key of this one, and not by a token.
+    /// Whether the next page will be requested by this page's last key instead of by a continuation token.
     pub needs_order: bool,
 }
 
 impl Query {
-    /// Returns the beginning that a key shares with its group, if it belongs to one.
+    /// Returns the common prefix that a key is rolled up into, if any.
     pub(crate) fn group_of<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let rest = key.strip_prefix(&self.prefix).filter(|_| !self.delimiter.is_empty())?;
+        if self.delimiter.is_empty() {
+            return None;
+        }
+        let rest = key.strip_prefix(&self.prefix)?;
         key.get(..self.prefix.len() + rest.find(&self.delimiter)? + self.delimiter.len())
     }
 
-    /// Returns the line that stands for an object in this list: its own, that of its group, or none.
-    pub fn line_for(&self, line: Line) -> Option<Line> {
-        if !line.key.starts_with(&self.prefix) || line.key <= self.after {
+    /// Returns the entry that represents an object in this listing: the object itself, its common prefix, or `None` if
+    /// the query excludes it.
+    pub fn line_for(&self, entry: Line) -> Option<Line> {
+        if !entry.key.starts_with(&self.prefix) || entry.key <= self.after {
             return None;
         }
-        match self.group_of(&line.key) {
-            Some(group) => (group != self.after).then(|| Line { key: group.to_owned(), object: None }),
-            None => Some(line),
+        match self.group_of(&entry.key) {
+            Some(common_prefix) => {
+                (common_prefix != self.after).then(|| Line { key: common_prefix.to_owned(), object: None })
+            }
+            None => Some(entry),
         }
     }
 }
 
-/// A page.
+/// One page of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Objects, and groups of them.
+    /// Objects and common prefixes.
     pub lines: Vec<Line>,
-    /// The token for the next page, if there is one.
+    /// The continuation token, if there is another page.
     pub token: Option<String>,
-    /// The highest key of the page. It may be that of a line that was left out.
+    /// The highest key of the page, including entries that were filtered out.
     pub last: Option<String>,
 }
 
-/// One line of a page.
+/// One entry of a listing: an object or a common prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// The key of an object, or how the keys of a group begin.
+    /// The object's key, or the common prefix.
     pub key: String,
-    /// `None` for a group.
+    /// `None` for a common prefix.
     pub object: Option<Listed>,
 }
 
-/// What a list says about an object.
+/// An object's metadata in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its length in bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// When it was written.
+    /// The time of the last modification.
     pub modified: DateTime<Utc>,
-    /// The tag of its version.
+    /// The `ETag`.
     pub etag: Option<String>,
-    /// Its storage class, if the store has those of S3.
+    /// The S3 storage class, if the store reports one.
     pub class: Option<String>,
 }
 
 impl Line {
-    /// Returns true if the key is a plain path, perhaps with a slash at its end.
+    /// Returns whether the key, ignoring a trailing slash, is a valid `object_store` path.
     pub fn is_plain(&self) -> bool {
         plain_path(self.key.strip_suffix('/').unwrap_or(&self.key)).is_some()
     }
 
-    /// Returns true for an object that marks a folder, such as `a/`.
+    /// Returns whether the entry is a directory marker object, such as `a/`.
     pub fn is_marker(&self) -> bool {
         self.object.is_some() && self.key.ends_with('/')
     }
@@ -104,44 +111,55 @@ impl From<ObjectMeta> for Line {
 }
 
 impl Listed {
-    /// Returns the same in the form of `object_store`.
+    /// Converts the metadata to `object_store`'s type.
     pub fn at(&self, location: Path) -> ObjectMeta {
-        let (last_modified, e_tag) = (self.modified, self.etag.clone());
-        ObjectMeta { location, last_modified, size: self.size, e_tag, version: None }
+        ObjectMeta {
+            location,
+            last_modified: self.modified,
+            size: self.size,
+            e_tag: self.etag.clone(),
+            version: None,
+        }
     }
 }
 
-/// Returns the path that is spelled exactly as a key, if there is one.
+/// Converts a key to an `object_store` path. Returns `None` if the key is invalid as a path or would be changed by
+/// normalization.
 pub fn plain_path(key: &str) -> Option<Path> {
     Path::parse(key).ok().filter(|path| !key.is_empty() && path.as_ref() == key)
 }
 
-/// Returns the lines of a page of XML, and the page without those for which `stays` is false. An element that
-/// cannot be read stays in the page, so that its reader reports the fault.
-pub fn split_page(text: &str, stays: impl Fn(&Line) -> bool) -> (String, Vec<Line>) {
-    let (mut rest, mut lines) = (String::new(), Vec::new());
-    let (mut copied, mut at) = (0, 0);
-    while let Some(begin) = text.get(at..).and_then(|after| after.find('<')).map(|place| at + place) {
+/// Parses an XML listing. Returns the XML without the entries for which `keep` returns false, and all parsed entries.
+/// Elements that cannot be parsed stay in the XML, so that the next parser reports the error.
+pub fn split_page(text: &str, keep: impl Fn(&Line) -> bool) -> (String, Vec<Line>) {
+    let mut rest = String::new();
+    let mut entries = Vec::new();
+    let mut copied = 0;
+    let mut at = 0;
+    while let Some(begin) = text.get(at..).and_then(|after| after.find('<')).map(|index| at + index) {
         at = begin + 1;
         let after = text.get(at..).unwrap_or_default();
-        let is_it = |name: &str| after.strip_prefix(name).is_some_and(|after| after.starts_with('>'));
-        let Some((name, key, is_object)) = ELEMENTS.into_iter().find(|(name, ..)| is_it(name)) else {
+        let is_element = |name: &str| after.strip_prefix(name).is_some_and(|after| after.starts_with('>'));
+        let Some((name, key, is_object)) = ELEMENTS.into_iter().find(|(name, ..)| is_element(name)) else {
             continue;
         };
-        let end_mark = format!("</{name}>");
-        let Some((inner, _)) = after.split_once(&end_mark) else { break };
-        at += inner.len() + end_mark.len();
-        // Azure lists real folders among the objects, and it encodes names that XML cannot contain.
-        let is_no_object = inner.contains("<ResourceType>directory<") || inner.contains("<Name Encoded=");
-        let line = line(inner, key, is_object).filter(|_| !is_no_object);
-        if line.as_ref().map_or(is_no_object, |line| !stays(line)) {
+        let end_tag = format!("</{name}>");
+        let Some((inner, _)) = after.split_once(&end_tag) else { break };
+        at += inner.len() + end_tag.len();
+        // Azure lists real directories among the objects, and encodes names that XML cannot represent. Both are
+        // dropped.
+        let is_unsupported = inner.contains("<ResourceType>directory<") || inner.contains("<Name Encoded=");
+        let entry = if is_unsupported { None } else { line(inner, key, is_object) };
+        if is_unsupported || entry.as_ref().is_some_and(|entry| !keep(entry)) {
             rest.push_str(text.get(copied..begin).unwrap_or_default());
             copied = at;
         }
-        lines.extend(line);
+        if let Some(entry) = entry {
+            entries.push(entry);
+        }
     }
     rest.push_str(text.get(copied..).unwrap_or_default());
-    (rest, lines)
+    (rest, entries)
 }
 
 fn line(inner: &str, key: &str, is_object: bool) -> Option<Line> {
@@ -149,7 +167,7 @@ fn line(inner: &str, key: &str, is_object: bool) -> Option<Line> {
     if !is_object {
         return Some(Line { key, object: None });
     }
-    let either = |one, other| text_of(inner, one).or_else(|| text_of(inner, other));
+    let either = |s3_name, azure_name| text_of(inner, s3_name).or_else(|| text_of(inner, azure_name));
     let modified = either("LastModified", "Last-Modified")?;
     let modified =
         DateTime::parse_from_rfc3339(modified.trim()).or_else(|_| DateTime::parse_from_rfc2822(&modified));
@@ -200,7 +218,8 @@ mod tests {
                  <Etag>0x8D</Etag><Content-Length>7</Content-Length>{more}</Properties></Blob>"
             )
         };
-        let (file, folder) = (blob("a", ""), blob("b", "<ResourceType>directory</ResourceType>"));
+        let file = blob("a", "");
+        let folder = blob("b", "<ResourceType>directory</ResourceType>");
         let page = format!("<Blobs>{file}{folder}<BlobPrefix><Name>b/</Name></BlobPrefix></Blobs>");
         let modified = DateTime::from_timestamp(1_767_323_045, 0).unwrap();
         let object = Some(Listed { size: 7, modified, etag: Some("0x8D".into()), class: None });

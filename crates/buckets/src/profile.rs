@@ -1,13 +1,13 @@
-//! Reads the credentials of Amazon's own programs: the profile that `AWS_PROFILE` names, or the one called
-//! `default`, in the files that `aws configure` writes.
+//! Reads an AWS profile (`AWS_PROFILE`, or else `default`) from the shared config and credentials files that `aws
+//! configure` writes.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// How much of such a file is read.
+/// The maximum number of bytes read from a config or credentials file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// With one of these variables, no credentials of a profile are needed.
+/// If any of these variables is set, the profile's credentials are ignored.
 const CREDENTIALS: [&str; 6] = [
     "aws_access_key_id",
     "aws_bearer_token",
@@ -17,80 +17,89 @@ const CREDENTIALS: [&str; 6] = [
     "aws_container_credentials_full_uri",
 ];
 
-/// Returns the settings of the profile that apply in addition to these variables. Its keys are left out if
-/// the variables have credentials.
+/// Returns the profile's settings, which supplement the environment variables. The profile's keys are omitted if the
+/// environment has credentials.
 ///
 /// # Errors
-/// When a profile is requested by name and cannot be used. Another identity in its place would be a surprise.
+/// Fails if an explicitly named profile is unusable, rather than silently falling back to another identity.
 pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
     let variable =
-        |name: &str| variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-    let is_no = |value: &str| ["0", "false", "off", "no", "n"].contains(&&*value.to_ascii_lowercase());
-    let is_set = CREDENTIALS.iter().any(|name| variable(name).is_some_and(|value| !is_no(value)));
-    let named = variable("aws_profile");
+        |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+    let is_false = |value: &str| ["0", "false", "off", "no", "n"].contains(&&*value.to_ascii_lowercase());
+    let has_env_credentials =
+        CREDENTIALS.iter().any(|name| variable(name).is_some_and(|value| !is_false(value)));
+    let requested_profile = variable("aws_profile");
     let home = variable("home").map(PathBuf::from);
-    let file = |name: &str, beside: &str| {
-        variable(name).map(PathBuf::from).or_else(|| home.as_ref().map(|home| home.join(".aws").join(beside)))
+    let file = |name: &str, default_name: &str| {
+        variable(name)
+            .map(PathBuf::from)
+            .or_else(|| home.as_ref().map(|home| home.join(".aws").join(default_name)))
     };
-    let profile = named.unwrap_or("default");
-    // A home directory that this user cannot read only matters if a profile in it was requested.
-    let is_needed = named.is_some() && !is_set;
-    let read = |path: Option<PathBuf>| match path.map(|path| (read_bounded(&path), path)) {
-        Some((Ok(text), _)) => Ok(text),
-        Some((Err(error), path)) if is_needed && error.kind() != io::ErrorKind::NotFound => {
-            Err(format!("reading {}: {error}", path.display()))
+    let profile = requested_profile.unwrap_or("default");
+    // Unreadable files are an error only if the credentials of an explicitly named profile are needed.
+    let is_needed = requested_profile.is_some() && !has_env_credentials;
+    let read = |path: Option<PathBuf>| {
+        let Some(path) = path else { return Ok(String::new()) };
+        match read_bounded(&path) {
+            Ok(text) => Ok(text),
+            Err(error) if is_needed && error.kind() != io::ErrorKind::NotFound => {
+                Err(format!("reading {}: {error}", path.display()))
+            }
+            Err(_) => Ok(String::new()),
         }
-        _ => Ok(String::new()),
     };
     let config = read(file("aws_config_file", "config"))?;
     let credentials = read(file("aws_shared_credentials_file", "credentials"))?;
     let headings = [format!("profile {profile}"), profile.to_owned()];
     let sections = [section(&config, &headings), section(&credentials, &headings[1..])];
-    let is_there = sections.iter().any(Option::is_some);
-    let found: Vec<(String, String)> = sections.into_iter().flatten().flatten().collect();
-    let has_keys = found.iter().any(|(name, _)| name == "aws_access_key_id");
-    if let Some(named) = named.filter(|_| is_needed && !has_keys) {
-        let how = ["sso_session", "sso_start_url", "role_arn", "credential_process", "source_profile"];
-        if let Some((how, _)) = found.iter().find(|(name, _)| how.contains(&name.as_str())) {
+    let profile_exists = sections.iter().any(Option::is_some);
+    let entries: Vec<(String, String)> = sections.into_iter().flatten().flatten().collect();
+    let has_keys = entries.iter().any(|(name, _)| name == "aws_access_key_id");
+    if is_needed && !has_keys {
+        let unsupported =
+            ["sso_session", "sso_start_url", "role_arn", "credential_process", "source_profile"];
+        if let Some((method, _)) = entries.iter().find(|(name, _)| unsupported.contains(&name.as_str())) {
             return Err(format!(
-                "the profile {named:?} gets its keys by {how}, which is not done here: `aws configure export-credentials \
-                 --profile {named} --format env` prints them as variables"
+                "the profile {profile:?} gets its keys by {method}, which is not done here: `aws configure export-credentials \
+                 --profile {profile} --format env` prints them as variables"
             ));
         }
-        if !is_there {
-            return Err(format!("there is no profile {named:?} in the files of `aws configure`"));
+        if !profile_exists {
+            return Err(format!("there is no profile {profile:?} in the files of `aws configure`"));
         }
     }
-    // Keys of two identities must not be mixed. The region gets a name that both variables for a region
-    // override.
+    // Never mix the keys of two identities. The region is stored under the name with the lowest precedence, so that
+    // both `AWS_REGION` and `AWS_DEFAULT_REGION` override it.
     let setting = |(name, value): (String, String)| match name.as_str() {
         "aws_access_key_id" | "aws_secret_access_key" | "aws_session_token" => {
-            (!is_set).then_some((name, value))
+            (!has_env_credentials).then_some((name, value))
         }
         "region" => Some(("aws_default_region".to_owned(), value)),
         "endpoint_url" => Some(("aws_endpoint_url".to_owned(), value)),
         _ => None,
     };
-    Ok(found.into_iter().filter_map(setting).collect())
+    Ok(entries.into_iter().filter_map(setting).collect())
 }
 
-#[expect(clippy::disallowed_methods, reason = "a file of the user's, outside of any data directory")]
+#[expect(clippy::disallowed_methods, reason = "reads a user's config file, outside any data directory")]
 fn read_bounded(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
     Ok(text)
 }
 
-/// Returns the settings below one of these headings, by lower-case name; `None` if there is no such heading.
+/// Returns the settings in the INI sections with these headings, with lowercase names, or `None` if no such section
+/// exists.
 fn section(text: &str, headings: &[String]) -> Option<Vec<(String, String)>> {
-    let (mut is_inside, mut is_there) = (false, false);
+    let mut is_inside = false;
+    let mut section_exists = false;
     let mut settings = Vec::new();
     for line in text.trim_start_matches('\u{feff}').lines() {
         let is_nested = line.starts_with([' ', '\t']);
         let line = line.trim();
         if let Some(heading) = line.strip_prefix('[').and_then(|line| line.split_once(']')) {
-            is_inside = headings.iter().any(|known| known == heading.0.trim());
-            is_there |= is_inside;
+            is_inside = headings.iter().any(|wanted| wanted == heading.0.trim());
+            section_exists |= is_inside;
         } else if is_inside
             && !is_nested
             && !line.starts_with(['#', ';'])
@@ -99,7 +108,7 @@ fn section(text: &str, headings: &[String]) -> Option<Vec<(String, String)>> {
             settings.push((name.trim().to_ascii_lowercase(), value.trim().to_owned()));
         }
     }
-    is_there.then_some(settings)
+    section_exists.then_some(settings)
 }
 
 #[cfg(test)]
@@ -145,7 +154,7 @@ mod tests {
     fn a_named_profile_without_keys_is_refused_with_the_way_round() {
         assert!(found(&[("aws_profile", "wrok")]).unwrap_err().contains("\"wrok\""));
         let login = found(&[("aws_profile", "login")]).unwrap_err();
-        // Its keys are those of the machine, as Amazon's own programs have it.
+        // A profile without keys falls back to the instance credentials, as in the AWS CLI.
         assert_eq!(found(&[("aws_profile", "role")]).unwrap(), "aws_default_region=eu-north-1");
         assert!(login.contains("sso_session") && login.contains("export-credentials"), "{login}");
     }

@@ -1,29 +1,29 @@
-//! Data that accompanies a request to a store with several versions of an object, and its response.
-//! `object_store` passes it on in extensions, and other stores ignore it.
+//! Request and response extensions for the bucket cache, which keeps several versions of an object. `object_store`
+//! passes extensions through, and other stores ignore them.
 
 use std::time::Duration;
 
-/// The reader that sends a request.
+/// A request extension that tells the bucket cache about the client.
 #[derive(Clone, Debug, Default)]
 pub struct Reader {
-    /// The tags of a condition that the caller checks itself. They name the wanted version, which is returned
-    /// if it is still known.
+    /// The `If-Match` header, which the caller evaluates itself. The cache returns the matching version if it still has
+    /// it.
     pub if_match: Option<String>,
-    /// The tag that the object has in a list that the reader may have got from memory. A copy that has no tag
-    /// of its own is shown with this one.
+    /// The object's `ETag` in a cached listing that the client may have seen. A local copy without an `ETag` of its own
+    /// is served with this one.
     pub listed: Option<String>,
-    /// Whether it passes the bytes to a socket without reading them. They may then be those of a mapped file.
+    /// Whether the caller writes the bytes to a socket without reading them, in which case they may be memory-mapped.
     pub sends_files: bool,
 }
 
-/// Marks an answer from memory, which was used because the store does not answer.
+/// Marks a response that was served from the cache because the store is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FromMemory {
-    /// How long ago the store gave this answer.
+    /// The time since the store sent the cached response.
     pub age: Duration,
 }
 
-/// The cause of an error: the store does not answer, for this reason.
+/// The error source for requests that fail during an outage. Contains the cause of the outage.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the store does not answer: {0}")]
 pub struct Away(pub String);

@@ -1,12 +1,12 @@
-//! `Reason`: why a store did not do what was requested, with its status and code, and what to do about it.
+//! Classifies `object_store` errors: HTTP status, error code, whether to retry, and an actionable message.
 
 use std::error::Error;
 use std::fmt;
 
 use crate::reader::Away;
 
-/// Why a request failed. The text of `object_store` is left out, because it quotes URLs and responses that
-/// may contain credentials.
+/// A classified object store error. It omits `object_store`'s message, which quotes URLs and responses that may contain
+/// credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
     what: String,
@@ -15,7 +15,7 @@ pub struct Reason {
     is_transient: bool,
 }
 
-/// The meaning of codes of S3, Google and Azure, where the status alone says too little.
+/// Messages for the error codes of S3, Google and Azure where the HTTP status alone is too vague.
 const CODES: [(&[&str], &str); 8] = [
     (&["InvalidObjectState"], "the object is archived: restore it first"),
     (&[ITSELF], "the endpoint of the buckets leads to this daemon itself: name their real one with --source"),
@@ -35,9 +35,9 @@ const CODES: [(&[&str], &str); 8] = [
     ),
     (&["AccessDenied", "AuthorizationFailure"], FORBIDDEN),
 ];
-/// The code with which the daemon refuses a request that it has sent itself.
+/// The error code with which the server rejects a request that it sent to itself.
 pub const ITSELF: &str = "RequestLoop";
-/// Words of the library for an answer that breaks the protocol. The next one would be the same.
+/// Fragments of `object_store`'s messages for malformed responses. Retrying these would not help.
 const MISFORMED: [&str; 4] =
     ["non UTF-8", "non-ASCII", "Invalid last modified", "Header missing from response"];
 const NOT_UNDERSTOOD: &str = "the headers of the store's answer are not understood";
@@ -51,19 +51,19 @@ const PLAIN_HTTP: &str =
 const FORBIDDEN: &str = "the credentials do not permit it";
 
 impl Reason {
-    /// Returns the meaning of an error of `object_store`.
+    /// Classifies an `object_store` error.
     pub fn of(error: &object_store::Error) -> Reason {
         use object_store::Error as Store;
         let text = error.to_string();
-        // Only the text of the error contains the two.
+        // `object_store` exposes the HTTP status and the error code only in its message.
         let status = between(&text, "status code: ", " ").and_then(|status| status.parse().ok());
         let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let code = between(&text, "<Code>", "</Code>").filter(is_code);
-        let known = code.and_then(|code| CODES.iter().find(|(codes, _)| codes.contains(&code)));
-        let what = match (known, status, error) {
-            (Some((_, what)), ..) => (*what).to_owned(),
+        let known_code = code.and_then(|code| CODES.iter().find(|(codes, _)| codes.contains(&code)));
+        let message = match (known_code, status, error) {
+            (Some((_, message)), ..) => (*message).to_owned(),
             (None, Some(301 | 307 | 308), _) => ANOTHER_REGION.to_owned(),
-            _ if let Some(what) = away(error) => what,
+            _ if let Some(message) = away(error) => message,
             _ if text.contains("redirect without LOCATION") => ANOTHER_REGION.to_owned(),
             (None, Some(401), _) | (.., Store::Unauthenticated { .. }) => {
                 "the credentials are not accepted".to_owned()
@@ -77,12 +77,12 @@ impl Reason {
             }
             (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
             (None, None, _) if text.contains("non-partial response") => NO_RANGES.to_owned(),
-            (None, None, _) if MISFORMED.iter().any(|words| text.contains(words)) => {
+            (None, None, _) if MISFORMED.iter().any(|fragment| text.contains(fragment)) => {
                 NOT_UNDERSTOOD.to_owned()
             }
             (None, Some(_), _) => "the store fails".to_owned(),
             (None, None, _) => match innermost(error) {
-                // The text has the URL, and every service that gives credentials has one of these words in its own.
+                // The message contains the URL, and the URL of every credential provider contains one of these strings.
                 Some(cause)
                     if ["token", "credential", "sts.", "169.254."]
                         .iter()
@@ -96,29 +96,29 @@ impl Reason {
             },
         };
         let is_transient = match status {
-            // S3 gives the status 400 to an upload that was too slow, and 409 to one of two that came at once.
+            // S3 returns 400 for an upload that was too slow, and 409 for one of two concurrent conditional writes.
             Some(_) if matches!(code, Some("RequestTimeout" | "ConditionalRequestConflict")) => true,
             Some(status) => matches!(status, 408 | 425 | 429 | 500 | 502..=504 | 506..),
-            // A response with a code but no status began with 200, and then reported a failure.
+            // An error code without a status comes from a 200 response whose body reports a failure.
             None => {
                 matches!(error, Store::Generic { .. })
-                    && ![ANOTHER_REGION, PLAIN_HTTP, NOT_UNDERSTOOD, NO_RANGES].contains(&what.as_str())
+                    && ![ANOTHER_REGION, PLAIN_HTTP, NOT_UNDERSTOOD, NO_RANGES].contains(&message.as_str())
             }
         };
-        Reason { what, status, code: code.map(str::to_owned), is_transient }
+        Reason { what: message, status, code: code.map(str::to_owned), is_transient }
     }
 
-    /// Returns the status of the response, if there was one.
+    /// Returns the HTTP status, if there was a response.
     pub fn status(&self) -> Option<u16> {
         self.status
     }
 
-    /// Returns the store's code for the error, such as `NoSuchBucket`, if it has sent one.
+    /// Returns the store's error code, such as `NoSuchBucket`, if it sent one.
     pub fn code(&self) -> Option<&str> {
         self.code.as_deref()
     }
 
-    /// Returns true if the same request may succeed later, without any change by a person.
+    /// Returns whether a retry may succeed without operator intervention.
     pub fn is_transient(&self) -> bool {
         self.is_transient
     }
@@ -140,7 +140,8 @@ fn away(error: &object_store::Error) -> Option<String> {
     error.source()?.downcast_ref::<Away>().map(ToString::to_string)
 }
 
-/// Returns whether the client has refused to send a request without TLS. It has no type for that error.
+/// Returns whether the HTTP client rejected a URL without TLS. That error has no type of its own, so its message is
+/// compared.
 fn is_plain_http(error: &object_store::Error) -> bool {
     std::iter::successors(error.source(), |cause| (*cause).source())
         .any(|cause| cause.to_string() == "URL scheme is not allowed")
@@ -151,20 +152,21 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     rest.split_once(after).map(|(found, _)| found)
 }
 
-/// Returns the innermost cause, if it comes from the system or from TLS. Those contain no URLs.
+/// Returns the root cause if it is an OS or TLS error. Those are safe to show, because they contain no URLs.
 fn innermost(error: &object_store::Error) -> Option<String> {
     let mut last: &(dyn Error + 'static) = error;
-    let mut found = None;
+    let mut root_cause = None;
     while let Some(next) = last.source() {
         if next.downcast_ref::<rustls::Error>().is_some() {
-            found = Some(next.to_string());
+            root_cause = Some(next.to_string());
         } else if let Some(error) = next.downcast_ref::<std::io::Error>() {
             let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-            found = tls.map(ToString::to_string).or_else(|| error.raw_os_error().map(|_| error.to_string()));
+            root_cause =
+                tls.map(ToString::to_string).or_else(|| error.raw_os_error().map(|_| error.to_string()));
         }
         last = next;
     }
-    found
+    root_cause
 }
 
 #[cfg(test)]

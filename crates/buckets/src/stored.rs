@@ -1,4 +1,4 @@
-//! `Stored`: the headers that were stored with an object.
+//! The HTTP headers that are stored with an object.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 const METADATA: &str = "x-amz-meta-";
 
-/// How the names of a user's own headers begin in S3, Google Cloud Storage and Azure.
+/// The prefixes of user metadata headers in S3, Google Cloud Storage and Azure.
 const METADATA_OF_ALL: [&str; 3] = [METADATA, "x-goog-meta-", "x-ms-meta-"];
 
 /// The headers for which `object_store` has an attribute.
@@ -20,7 +20,7 @@ const ATTRIBUTES: [(&str, Attribute); 6] = [
     ("x-amz-storage-class", Attribute::StorageClass),
 ];
 
-/// Other headers that describe the object, and not one answer.
+/// Further headers that describe the object rather than a single response.
 const OTHERS: [&str; 7] = [
     "expires",
     "x-amz-expiration",
@@ -31,37 +31,43 @@ const OTHERS: [&str; 7] = [
     "x-amz-website-redirect-location",
 ];
 
-/// The headers of an object under the names that S3 uses, with their bytes unchanged. Cloning is cheap.
+/// An object's stored headers, with S3's header names and unmodified values. Cloning is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Stored(Arc<[(HeaderName, HeaderValue)]>);
 
 impl Stored {
-    /// Returns the stored headers of an answer, and removes those from it that are not ASCII.
+    /// Copies the object's headers from a response. Those with non-ASCII values, which `object_store` would reject, are
+    /// removed from `headers`.
     pub(crate) fn take(headers: &mut HeaderMap) -> Stored {
-        let (mut stored, mut odd) = (Vec::new(), Vec::new());
+        let mut stored = Vec::new();
+        let mut non_ascii = Vec::new();
         for (name, value) in &*headers {
-            let Some(own) = name_in_s3(name) else { continue };
-            // A copy, because the value shares the buffer of its connection.
-            stored.extend(HeaderValue::from_bytes(value.as_bytes()).map(|value| (own, value)));
-            odd.extend(value.to_str().is_err().then(|| name.clone()));
+            let Some(s3_name) = name_in_s3(name) else { continue };
+            // Copy the value, because a clone would keep the connection's buffer alive.
+            if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
+                stored.push((s3_name, value));
+            }
+            if value.to_str().is_err() {
+                non_ascii.push(name.clone());
+            }
         }
-        for name in odd {
+        for name in non_ascii {
             headers.remove(name);
         }
         Stored(stored.into())
     }
 
-    /// Returns the headers that came with an object, from any kind of store.
-    pub fn of(found: &GetResult) -> Stored {
-        found.extensions.get::<Stored>().cloned().unwrap_or_else(|| {
-            let named = found.attributes.iter().filter_map(|(attribute, value)| {
+    /// Returns the object's headers from a GET response of any kind of store.
+    pub fn of(response: &GetResult) -> Stored {
+        response.extensions.get::<Stored>().cloned().unwrap_or_else(|| {
+            let headers = response.attributes.iter().filter_map(|(attribute, value)| {
                 let name = match attribute {
                     Attribute::Metadata(name) => format!("{METADATA}{name}"),
                     _ => ATTRIBUTES.iter().find(|(_, known)| known == attribute)?.0.to_owned(),
                 };
                 Some((name, value.as_bytes().to_vec()))
             });
-            named.collect()
+            headers.collect()
         })
     }
 
@@ -77,13 +83,13 @@ impl Stored {
         attributes.collect()
     }
 
-    /// Returns each header.
+    /// Iterates over the headers.
     pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {
         self.0.iter()
     }
 }
 
-/// Pairs that are not valid headers are left out.
+/// Skips pairs that are not valid HTTP headers.
 impl FromIterator<(String, Vec<u8>)> for Stored {
     fn from_iter<I: IntoIterator<Item = (String, Vec<u8>)>>(pairs: I) -> Stored {
         let header = |(name, value): (String, Vec<u8>)| name.try_into().ok().zip(value.try_into().ok());
@@ -92,8 +98,8 @@ impl FromIterator<(String, Vec<u8>)> for Stored {
 }
 
 fn name_in_s3(name: &HeaderName) -> Option<HeaderName> {
-    if let Some(own) = METADATA_OF_ALL.iter().find_map(|prefix| name.as_str().strip_prefix(prefix)) {
-        return format!("{METADATA}{own}").try_into().ok();
+    if let Some(suffix) = METADATA_OF_ALL.iter().find_map(|prefix| name.as_str().strip_prefix(prefix)) {
+        return format!("{METADATA}{suffix}").try_into().ok();
     }
     let is_stored = OTHERS.contains(&name.as_str()) || ATTRIBUTES.iter().any(|(known, _)| name == known);
     is_stored.then(|| name.clone())

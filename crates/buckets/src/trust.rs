@@ -1,4 +1,4 @@
-//! `Trust`: connects to buckets, and can trust further certificate authorities.
+//! The HTTP connector for buckets, with support for additional certificate authorities.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,44 +11,42 @@ use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
 
 use crate::verbatim::Verbatim;
 
-/// Connects as the settings of a bucket say, and trusts further authorities in addition to those of the
-/// system.
+/// An HTTP connector that applies a bucket's client options, and trusts additional certificate authorities besides the
+/// system's.
 ///
-/// It uses the process's own `rustls::crypto::CryptoProvider`, or else ring for these connections alone. Only
-/// settings that change which certificates are trusted, such as `AWS_ALLOW_INVALID_CERTIFICATES`, install
-/// ring for the whole process if it has no provider.
+/// Uses the process-wide `rustls::crypto::CryptoProvider` if there is one, and otherwise ring for these connections
+/// only. Only settings that change certificate validation, such as `AWS_ALLOW_INVALID_CERTIFICATES`, install ring as
+/// the process-wide provider if there is none.
 #[derive(Debug, Default)]
 pub struct Trust {
     authorities: Authorities,
     is_impatient: bool,
 }
 
-/// How long an impatient client waits until the other machine acknowledges what it was sent. Its programs may
-/// take longer to answer.
+/// The `TCP_USER_TIMEOUT` of a fail-fast client. It limits the wait for TCP acknowledgements, not for the response.
 const ACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
 impl Trust {
-    /// Trusts the authorities of these PEM files.
+    /// Creates a connector that also trusts the certificate authorities in these PEM files.
     ///
     /// # Errors
-    /// When a file cannot be read, or contains no certificate. The text names the file.
+    /// Fails if a file cannot be read or contains no certificate. The message names the file.
     pub fn read(files: &[PathBuf]) -> std::result::Result<Trust, String> {
         let authorities = Authorities::read(files).map_err(|error| error.to_string())?;
         Ok(Trust::from(authorities))
     }
 
-    /// Gives up after a second if the other machine is switched off or cut off, but not if it is slow.
+    /// Makes connections fail after a second if the host is powered off or partitioned. A slow host is not affected.
     #[must_use]
     pub fn impatient(self) -> Trust {
         Trust { is_impatient: true, ..self }
     }
 
-    /// Returns the library's own client. It supports every setting, but needs a cryptography provider for the
-    /// whole process.
+    /// Builds `object_store`'s default client, which supports every setting but needs a process-wide crypto provider.
     fn connect_with_other_trust(&self, options: &ClientOptions) -> Result<HttpClient> {
         if rustls::crypto::CryptoProvider::get_default().is_none() {
-            // Fails only if another thread was faster, which is as good.
-            let _other_was_faster = rustls::crypto::ring::default_provider().install_default();
+            // Fails only if another thread installed a provider first, which is fine.
+            let _already_installed = rustls::crypto::ring::default_provider().install_default();
         }
         let mut options = options.clone();
         for certificate in self.authorities.certificates() {
@@ -79,14 +77,14 @@ impl HttpConnector for Trust {
     }
 }
 
-/// Returns true if the settings of a client allow connections without TLS.
+/// Returns whether the client options allow plain HTTP.
 pub fn is_http_allowed(options: &ClientOptions) -> bool {
     Settings(options).is_on(ClientConfigKey::AllowHttp)
 }
 
 type SetDuration = fn(ClientBuilder, Duration) -> ClientBuilder;
 
-/// The settings of a client, which the library returns as text.
+/// Typed access to `ClientOptions`, which exposes its values only as strings.
 struct Settings<'a>(&'a ClientOptions);
 
 impl Settings<'_> {
@@ -97,17 +95,19 @@ impl Settings<'_> {
     }
 
     fn protocols(&self) -> &'static [&'static str] {
-        match () {
-            () if self.is_on(ClientConfigKey::Http1Only) => &["http/1.1"],
-            () if self.is_on(ClientConfigKey::Http2Only) => &["h2"],
-            () => &["h2", "http/1.1"],
+        if self.is_on(ClientConfigKey::Http1Only) {
+            &["http/1.1"]
+        } else if self.is_on(ClientConfigKey::Http2Only) {
+            &["h2"]
+        } else {
+            &["h2", "http/1.1"]
         }
     }
 
     fn builder(&self) -> Result<ClientBuilder> {
         use ClientConfigKey as Key;
-        // A signature is only valid for one host, and a response must not lead to an address that nobody has
-        // configured.
+        // Do not follow redirects: a signature is valid for only one host, and a response must not send requests to an
+        // unconfigured address.
         let mut builder = Client::builder()
             .redirect(Policy::none())
             .https_only(!self.is_on(Key::AllowHttp))
@@ -127,8 +127,8 @@ impl Settings<'_> {
                 builder = set(builder, humantime::parse_duration(&text).map_err(wrong)?);
             }
         }
-        if let Some(most) = self.number(Key::PoolMaxIdlePerHost)? {
-            builder = builder.pool_max_idle_per_host(most);
+        if let Some(max_idle) = self.number(Key::PoolMaxIdlePerHost)? {
+            builder = builder.pool_max_idle_per_host(max_idle);
         }
         if self.is_on(Key::Http1Only) {
             builder = builder.http1_only();
@@ -146,7 +146,7 @@ impl Settings<'_> {
         self.0.get_config_value(&key)
     }
 
-    /// Interprets a value in the same way as the library.
+    /// Parses a boolean option the same way as `object_store`.
     fn is_on(&self, key: ClientConfigKey) -> bool {
         let yes = ["1", "true", "on", "yes", "y"];
         self.text(key).is_some_and(|value| yes.contains(&&*value.to_ascii_lowercase()))
@@ -160,7 +160,7 @@ impl Settings<'_> {
     }
 }
 
-/// The value of the setting is left out, because a proxy's URL may contain a password.
+/// Wraps a configuration error. The setting's value is omitted, because a proxy URL may contain a password.
 fn wrong(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
     object_store::Error::Generic { store: "HTTP client", source: Box::new(error) }
 }
@@ -173,11 +173,11 @@ mod tests {
     use super::*;
     use crate::{Access, Settings};
 
-    /// Each test runs in a process of its own, or at least no other test here connects.
+    /// Relies on no other test in this process installing a crypto provider.
     #[test]
     fn a_bucket_is_asked_over_tls_without_a_choice_for_the_whole_process() {
         let set = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        // Nobody listens at the discard port. The test only needs a client.
+        // Nothing listens on the discard port. The test only needs the client to attempt a connection.
         let settings = Settings::from_variables([
             set("AWS_ENDPOINT", "https://127.0.0.1:9"),
             set("AWS_SKIP_SIGNATURE", "true"),

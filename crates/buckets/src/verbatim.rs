@@ -1,7 +1,7 @@
-//! `Verbatim`: an HTTP client that keeps the parts of answers that `object_store` would change or refuse.
+//! HTTP middleware that preserves the parts of responses that `object_store` would alter or reject.
 //!
-//! The library refuses a whole page of a list for one key that is not a plain path, and a whole object for one
-//! header that is not ASCII. It gets answers without those. What the store has sent is in their extensions.
+//! `object_store` rejects a whole listing page if one key is not a normalized path, and a whole object if one header is
+//! not ASCII. The middleware removes those from the response, and passes the originals in response extensions.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
@@ -15,18 +15,18 @@ use reqwest::header::{HeaderValue, VIA};
 use crate::page::{Line, split_page};
 use crate::stored::Stored;
 
-/// The header `Via` of all requests of this process. By it, an endpoint recognises a request of its own.
+/// The `Via` header on all requests of this process. The S3 endpoint uses it to detect request loops.
 pub static OWN_VIA: LazyLock<String> =
     LazyLock::new(|| format!("1.1 loghold-{:016x}", RandomState::new().hash_one(())));
 
-/// In a request for a list, this asks for all lines of the page. In the answer, it has them.
+/// As a request extension, asks for all entries of a listing page. As a response extension, contains them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines(pub(crate) Vec<Line>);
 
 #[derive(Debug)]
 pub(crate) struct Verbatim {
     client: HttpClient,
-    /// Whether a key that is left out was logged. One line is enough.
+    /// Whether a skipped key has been logged. The warning is logged only once.
     has_warned: AtomicBool,
 }
 
@@ -35,20 +35,21 @@ impl Verbatim {
         Verbatim { client, has_warned: AtomicBool::new(false) }
     }
 
-    /// Returns a page with only those lines that the library has to read, and all of its lines.
-    fn divided(&self, page: Bytes, wants_lines: bool) -> (Bytes, Lines) {
-        // A page that is not text is left for the library to refuse.
+    /// Splits a listing page into the XML that `object_store` should parse, and all parsed entries.
+    fn divided(&self, page: Bytes, wants_entries: bool) -> (Bytes, Lines) {
+        // Pass invalid UTF-8 through, so that `object_store` reports the error.
         let Ok(text) = str::from_utf8(&page) else { return (page, Lines::default()) };
-        let (rest, lines) = split_page(text, |line| !wants_lines && line.is_plain() && !line.is_marker());
-        if let Some(odd) = lines.iter().find(|line| line.object.is_some() && !line.is_plain())
+        let (rest, entries) =
+            split_page(text, |entry| !wants_entries && entry.is_plain() && !entry.is_marker());
+        if let Some(invalid) = entries.iter().find(|entry| entry.object.is_some() && !entry.is_plain())
             && !self.has_warned.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
-                key = odd.key.escape_debug().to_string(),
+                key = invalid.key.escape_debug().to_string(),
                 "a bucket has keys that are not plain paths, such as this one, and they are left out of lists"
             );
         }
-        (rest.into(), Lines(lines))
+        (rest.into(), Lines(entries))
     }
 }
 
@@ -57,20 +58,22 @@ impl HttpService for Verbatim {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let query = request.uri().query().unwrap_or_default();
         let is_list = query.split('&').any(|pair| pair.starts_with("list-type=") || pair == "comp=list");
-        let wants_lines = request.extensions().get::<Lines>().is_some();
-        request.headers_mut().extend(HeaderValue::from_str(&OWN_VIA).map(|via| (VIA, via)));
-        let answer = self.client.execute(request).await?;
-        if !answer.status().is_success() {
-            return Ok(answer);
+        let wants_entries = request.extensions().get::<Lines>().is_some();
+        if let Ok(via) = HeaderValue::from_str(&OWN_VIA) {
+            request.headers_mut().insert(VIA, via);
         }
-        let (mut parts, body) = answer.into_parts();
+        let response = self.client.execute(request).await?;
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+        let (mut parts, body) = response.into_parts();
         if !is_list {
             parts.extensions.insert(Stored::take(&mut parts.headers));
             return Ok(HttpResponse::from_parts(parts, body));
         }
-        let (page, lines) = self.divided(body.bytes().await?, wants_lines);
-        if wants_lines {
-            parts.extensions.insert(lines);
+        let (page, entries) = self.divided(body.bytes().await?, wants_entries);
+        if wants_entries {
+            parts.extensions.insert(entries);
         }
         Ok(HttpResponse::from_parts(parts, page.into()))
     }

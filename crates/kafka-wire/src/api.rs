@@ -1,11 +1,11 @@
-//! The kinds of requests, the versions that are offered of each, and the header that names them.
+//! API keys, their supported versions, and the request header.
 
 use bytes::Bytes;
 
 use crate::read::Reader;
 use crate::{Code, Outcome};
 
-/// A kind of request, with its key.
+/// A Kafka API. The discriminant is its API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i16)]
 #[expect(missing_docs, reason = "each has the name and the meaning that Kafka's protocol gives it")]
@@ -38,10 +38,10 @@ pub enum Api {
     OffsetDelete = 47,
 }
 
-/// Each kind with its lowest and its highest version.
+/// Each supported API with its minimum and maximum version.
 ///
-/// Clients infer features from the ranges. librdkafka sends records of an old format unless Fetch 4 is among them. It stops
-/// compressing, without a word, unless Produce 0, Fetch 10 and `FindCoordinator` 0 are.
+/// Clients infer features from these ranges. librdkafka sends an old message format unless Fetch v4 is supported. It
+/// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are.
 pub(crate) const OFFERED: [(Api, i16, i16); 26] = [
     (Api::Produce, 0, 8),
     (Api::Fetch, 4, 11),
@@ -71,44 +71,46 @@ pub(crate) const OFFERED: [(Api, i16, i16); 26] = [
     (Api::OffsetDelete, 0, 0),
 ];
 
-/// The beginning of a request.
+/// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The key of its kind.
+    /// The API key.
     pub key: i16,
-    /// The version of that kind.
+    /// The API version.
     pub version: i16,
-    /// The response repeats this number.
+    /// The correlation id, which the response echoes.
     pub correlation: i32,
-    /// The name that the client has given itself.
+    /// The client id.
     pub client: String,
 }
 
 impl Header {
-    /// Reads the header of a request, which is given without its length. Returns it with the rest of the request.
+    /// Parses the header of a request without its length prefix. Returns the header and the request body.
     ///
     /// # Errors
     /// [`Code::InvalidRequest`].
     pub fn read(request: Bytes) -> Outcome<(Header, Bytes)> {
         let mut reader = Reader::new(request, 0);
-        let (key, version, correlation) = (reader.i16()?, reader.i16()?, reader.i32()?);
+        let key = reader.i16()?;
+        let version = reader.i16()?;
+        let correlation = reader.i32()?;
         let client = reader.nullable_text()?.unwrap_or_default();
         Ok((Header { key, version, correlation, client }, reader.rest()))
     }
 
-    /// Returns the kind of the request.
+    /// Returns the API of the request.
     ///
     /// # Errors
-    /// [`Code::UnsupportedVersion`] if the kind or its version is not offered.
+    /// [`Code::UnsupportedVersion`] if the API key or its version is not supported.
     pub fn api(&self) -> Outcome<Api> {
         let Header { key, version, .. } = self;
-        let why = match OFFERED.into_iter().find(|(api, ..)| *api as i16 == *key) {
-            Some((api, lowest, highest)) if (lowest..=highest).contains(version) => return Ok(api),
-            Some((api, lowest, highest)) => {
-                format!("{api:?} is offered in the versions {lowest} to {highest}, and not in {version}")
+        let message = match OFFERED.into_iter().find(|(api, ..)| *api as i16 == *key) {
+            Some((api, min, max)) if (min..=max).contains(version) => return Ok(api),
+            Some((api, min, max)) => {
+                format!("{api:?} is offered in the versions {min} to {max}, and not in {version}")
             }
             None => format!("requests with the key {key} are not offered"),
         };
-        Err(Code::UnsupportedVersion.because(why))
+        Err(Code::UnsupportedVersion.because(message))
     }
 }

@@ -1,4 +1,4 @@
-//! Batches of records, in the format that Kafka has had since version 0.11.
+//! Record batches in message format v2 (Kafka 0.11 and later).
 
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
@@ -8,58 +8,59 @@ use crate::{Code, Outcome, Refusal};
 
 const MAGIC: i8 = 2;
 
-/// A batch begins with its first offset and its length. Its checksum covers all bytes from `CHECKED_FROM` on.
+/// Positions in the batch header. The length field counts the bytes from `LENGTH_END` on, and the CRC covers those from
+/// `CRC_END` on.
 const COUNTED_FROM: usize = 12;
 const CHECKED_FROM: usize = 21;
 const HEAD_BYTES: usize = 61;
 
-/// These bits of a batch's attributes name its compression, and those mark it as a part of a transaction.
+/// Masks for the batch attributes: the compression codec, and the transactional and control flags.
 const CODEC_BITS: i16 = 0x07;
 const TRANSACTION_BITS: i16 = 0x30;
 
-/// A record has at least its length, its attributes, and five more numbers.
+/// The smallest record: its length, its attributes and five more varints.
 const RECORD_BYTES_MIN: usize = 7;
 
-/// A record has at most so many headers. Each takes far more memory than bytes on the wire.
+/// The maximum number of headers per record. A parsed header takes far more memory than its wire format.
 const HEADERS_MAX: usize = 10_000;
 
-/// A batch that a producer has sent. Its checksum is right.
+/// A record batch from a producer, with a verified CRC.
 #[derive(Clone, Debug)]
 pub struct Batch {
     /// Set if the producer is idempotent.
     pub producer: Option<Producer>,
-    /// How many records it claims to have. There is at least one.
+    /// The record count from the batch header, at least 1. It is verified only when the records are parsed.
     pub count: usize,
     codec: i16,
     first_time: i64,
     records: Bytes,
 }
 
-/// Says which batch of an idempotent producer this is.
+/// The fields with which the broker deduplicates the batches of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// The id that the producer has got from the broker.
+    /// The producer id, assigned by `InitProducerId`.
     pub id: u64,
-    /// It grows when the producer begins to count anew.
+    /// The producer epoch, which increases when the producer resets its sequence numbers.
     pub epoch: u16,
-    /// The number of the batch's first record among those of the producer.
+    /// The sequence number of the batch's first record.
     pub sequence: u32,
 }
 
-/// One record.
+/// A Kafka record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Milliseconds since 1970, or -1.
+    /// The timestamp in milliseconds since the Unix epoch, or -1 for none.
     pub time: i64,
-    /// Its key.
+    /// The record key.
     pub key: Option<&'a [u8]>,
-    /// Its value. A record without one is a tombstone.
+    /// The record value. `None` is a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Its headers in their order. A name may occur several times.
+    /// The record headers, in order. Names may repeat.
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
 }
 
-/// The unpacked records of a batch.
+/// The decompressed records of a batch.
 #[derive(Clone, Debug)]
 pub struct Records {
     count: usize,
@@ -67,37 +68,45 @@ pub struct Records {
     bytes: Bytes,
 }
 
-fn invalid(why: &str) -> Refusal {
-    Code::InvalidRecord.because(why)
+fn invalid(message: &str) -> Refusal {
+    Code::InvalidRecord.because(message)
 }
 
 impl Batch {
-    /// Reads the one batch that a request has for a partition.
+    /// Parses the single batch that a Produce request has for a partition.
     ///
     /// # Errors
-    /// [`Code::UnsupportedForMessageFormat`] for an old format; [`Code::CorruptMessage`] for a wrong checksum;
-    /// [`Code::InvalidRecord`] for anything else, and for a part of a transaction.
+    /// [`Code::UnsupportedForMessageFormat`] for an old message format, [`Code::CorruptMessage`] for a CRC mismatch,
+    /// and [`Code::InvalidRecord`] for a transactional or otherwise invalid batch.
     pub fn read(bytes: &Bytes) -> Outcome<Batch> {
         if bytes.get(CHECKED_FROM - 5).is_some_and(|magic| magic.cast_signed() != MAGIC) {
             return Err(
                 Code::UnsupportedForMessageFormat.because("records need the format of Kafka 0.11 or later")
             );
         }
-        let mut head = bytes.get(..HEAD_BYTES).ok_or_else(|| invalid("a batch is cut short"))?;
-        let (_offset, len, _epoch, _magic, sum) =
-            (head.get_i64(), head.get_u32(), head.get_i32(), head.get_i8(), head.get_u32());
+        let mut header = bytes.get(..HEAD_BYTES).ok_or_else(|| invalid("a batch is cut short"))?;
+        let _base_offset = header.get_i64();
+        let len = header.get_u32();
+        let _leader_epoch = header.get_i32();
+        let _magic = header.get_i8();
+        let crc = header.get_u32();
         if len as usize != bytes.len() - COUNTED_FROM {
             return Err(invalid("a request must have exactly one batch for each partition"));
         }
-        if u64::from(sum) != checksum(CrcAlgorithm::Crc32Iscsi, &bytes.slice(CHECKED_FROM..)) {
+        if u64::from(crc) != checksum(CrcAlgorithm::Crc32Iscsi, &bytes.slice(CHECKED_FROM..)) {
             return Err(Code::CorruptMessage.because("a batch does not match its checksum"));
         }
-        let (attributes, _last_offset, first_time, _last_time) =
-            (head.get_i16(), head.get_i32(), head.get_i64(), head.get_i64());
+        let attributes = header.get_i16();
+        let _last_offset_delta = header.get_i32();
+        let first_time = header.get_i64();
+        let _max_timestamp = header.get_i64();
         if attributes & TRANSACTION_BITS != 0 {
             return Err(invalid("transactions are not offered"));
         }
-        let (id, epoch, sequence, count) = (head.get_i64(), head.get_i16(), head.get_i32(), head.get_i32());
+        let id = header.get_i64();
+        let epoch = header.get_i16();
+        let sequence = header.get_i32();
+        let count = header.get_i32();
         let producer = match (id.try_into(), epoch.try_into(), sequence.try_into()) {
             (Err(_), ..) => None,
             (Ok(id), Ok(epoch), Ok(sequence)) => Some(Producer { id, epoch, sequence }),
@@ -116,47 +125,51 @@ impl Batch {
         })
     }
 
-    /// Returns whether its records are compressed.
+    /// Returns whether the batch is compressed.
     pub fn is_packed(&self) -> bool {
         self.codec != 0
     }
 
-    /// Returns its records, or `None` if they have more than `bytes_max` when they are unpacked.
+    /// Decompresses the records if necessary. Returns `None` if their uncompressed size exceeds `bytes_max`.
     ///
     /// # Errors
     /// [`Code::InvalidRecord`], [`Code::UnsupportedCompressionType`].
     pub fn unpack(&self, bytes_max: usize) -> Outcome<Option<Records>> {
         let bytes = if self.is_packed() {
             unpack(self.codec, &self.records, bytes_max)?.map(Bytes::from)
+        } else if self.records.len() <= bytes_max {
+            Some(self.records.clone())
         } else {
-            Some(self.records.clone()).filter(|records| records.len() <= bytes_max)
+            None
         };
-        if bytes.as_ref().is_some_and(|bytes| self.count > bytes.len() / RECORD_BYTES_MIN) {
+        let Some(bytes) = bytes else { return Ok(None) };
+        if self.count > bytes.len() / RECORD_BYTES_MIN {
             return Err(invalid("a batch has fewer records than it says"));
         }
-        Ok(bytes.map(|bytes| Records { count: self.count, first_time: self.first_time, bytes }))
+        Ok(Some(Records { count: self.count, first_time: self.first_time, bytes }))
     }
 }
 
 impl Records {
-    /// Returns how many bytes they have.
+    /// Returns the uncompressed size in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Calls a function with each record in order.
+    /// Parses the records, and calls `visit` on each in order.
     ///
     /// # Errors
-    /// [`Code::InvalidRecord`], possibly after some calls; the first error of the function.
-    pub fn each(&self, mut take: impl FnMut(&Record<'_>) -> Outcome<()>) -> Outcome<()> {
-        let (mut rest, mut record) = (&self.bytes[..], Record::default());
+    /// [`Code::InvalidRecord`], possibly after some records were visited, or the first error of `visit`.
+    pub fn each(&self, mut visit: impl FnMut(&Record<'_>) -> Outcome<()>) -> Outcome<()> {
+        let mut rest = &self.bytes[..];
+        let mut record = Record::default();
         for _ in 0..self.count {
-            let read = sized(&mut rest).and_then(|own| record.fill(own.0?, self.first_time));
-            read.ok_or_else(|| {
-                Code::InvalidRecord
-                    .because(format!("a record is malformed, or has over {HEADERS_MAX} headers"))
-            })?;
-            take(&record)?;
+            let parsed = sized(&mut rest).and_then(|bytes| record.fill(bytes.0?, self.first_time));
+            if parsed.is_none() {
+                return Err(Code::InvalidRecord
+                    .because(format!("a record is malformed, or has over {HEADERS_MAX} headers")));
+            }
+            visit(&record)?;
         }
         if rest.is_empty() { Ok(()) } else { Err(invalid("a batch has more records than it says")) }
     }
@@ -166,23 +179,34 @@ impl Records {
 struct Nullable<'a>(Option<&'a [u8]>);
 
 impl<'a> Record<'a> {
-    fn fill(&mut self, mut bytes: &'a [u8], first_time: i64) -> Option<()> {
-        let from = &mut bytes;
-        let (_attributes, time, _offset) = (from.split_off_first()?, varint(from)?, varint(from)?);
-        (self.time, self.key, self.value) = (first_time.wrapping_add(time), sized(from)?.0, sized(from)?.0);
+    /// Parses one record into `self`, reusing the allocation for the headers. Returns `None` if it is malformed.
+    fn fill(&mut self, mut bytes: &'a [u8], base_timestamp: i64) -> Option<()> {
+        let input = &mut bytes;
+        let _attributes = input.split_off_first()?;
+        let timestamp_delta = varint(input)?;
+        let _offset_delta = varint(input)?;
+        self.time = base_timestamp.wrapping_add(timestamp_delta);
+        self.key = sized(input)?.0;
+        self.value = sized(input)?.0;
         self.headers.clear();
-        for _ in 0..usize::try_from(varint(from)?).ok().filter(|count| *count <= HEADERS_MAX)? {
-            self.headers.push((sized(from)?.0?, sized(from)?.0));
+        let header_count = usize::try_from(varint(input)?).ok()?;
+        if header_count > HEADERS_MAX {
+            return None;
         }
-        from.is_empty().then_some(())
+        for _ in 0..header_count {
+            let name = sized(input)?.0?;
+            let value = sized(input)?.0;
+            self.headers.push((name, value));
+        }
+        input.is_empty().then_some(())
     }
 }
 
-/// Reads a signed number with seven bits in each byte, whose lowest bit is its sign.
-fn varint(from: &mut &[u8]) -> Option<i64> {
+/// Reads a zigzag-encoded varint.
+fn varint(input: &mut &[u8]) -> Option<i64> {
     let mut bits = 0_u64;
     for shift in (0..64).step_by(7) {
-        let byte = *from.split_off_first()?;
+        let byte = *input.split_off_first()?;
         bits |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Some((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed());
@@ -191,10 +215,10 @@ fn varint(from: &mut &[u8]) -> Option<i64> {
     None
 }
 
-fn sized<'a>(from: &mut &'a [u8]) -> Option<Nullable<'a>> {
-    match varint(from)? {
+fn sized<'a>(input: &mut &'a [u8]) -> Option<Nullable<'a>> {
+    match varint(input)? {
         -1 => Some(Nullable(None)),
-        len => from.split_off(..usize::try_from(len).ok()?).map(Some).map(Nullable),
+        len => input.split_off(..usize::try_from(len).ok()?).map(Some).map(Nullable),
     }
 }
 
@@ -212,90 +236,99 @@ fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     out.extend_from_slice(bytes.unwrap_or_default());
 }
 
-/// Makes one uncompressed batch for a consumer.
+/// Builds one uncompressed record batch for a Fetch response.
 #[derive(Debug, Default)]
 pub struct BatchWriter {
     bytes: Vec<u8>,
-    /// The record that is being added.
+    /// A scratch buffer for the record being encoded.
     record: Vec<u8>,
-    /// The offset and the time of the first record.
-    first: Option<(i64, i64)>,
-    /// How far the last offset is from the first.
+    /// `None` while the batch is empty.
+    first: Option<BatchBase>,
+    /// The last offset, relative to the base offset.
     span: i32,
     latest: i64,
     count: i32,
-    /// The leader epoch of all its records.
+    /// The partition leader epoch of all records in the batch.
     pub epoch: i32,
 }
 
+/// The base offset and the base timestamp of a batch. Records store deltas from them.
+#[derive(Clone, Copy, Debug)]
+struct BatchBase {
+    offset: i64,
+    timestamp: i64,
+}
+
 impl BatchWriter {
-    /// Adds a record with a higher offset than all before. Returns false, and adds nothing, if the batch would have more
-    /// than `bytes_max` then.
+    /// Appends a record, whose offset must be higher than all previous ones. Returns false, and leaves the batch
+    /// unchanged, if the batch would exceed `bytes_max` or the offset delta would overflow.
     pub fn push(&mut self, offset: i64, record: &Record<'_>, bytes_max: usize) -> bool {
-        let (first_offset, first_time) = self.first.unwrap_or((offset, record.time));
-        let Ok(span) = i32::try_from(offset - first_offset) else { return false };
-        let own = &mut self.record;
-        own.clear();
-        own.push(0);
-        put_varint(own, record.time.wrapping_sub(first_time));
-        put_varint(own, span.into());
-        put_sized(own, record.key);
-        put_sized(own, record.value);
-        put_varint(own, (record.headers.len() as u64).cast_signed());
+        let base = self.first.unwrap_or(BatchBase { offset, timestamp: record.time });
+        let Ok(offset_delta) = i32::try_from(offset - base.offset) else { return false };
+        let encoded = &mut self.record;
+        encoded.clear();
+        encoded.push(0);
+        put_varint(encoded, record.time.wrapping_sub(base.timestamp));
+        put_varint(encoded, offset_delta.into());
+        put_sized(encoded, record.key);
+        put_sized(encoded, record.value);
+        put_varint(encoded, (record.headers.len() as u64).cast_signed());
         for (name, value) in &record.headers {
-            put_sized(own, Some(name));
-            put_sized(own, *value);
+            put_sized(encoded, Some(name));
+            put_sized(encoded, *value);
         }
-        let before = self.bytes.len();
-        self.bytes.resize(before.max(HEAD_BYTES), 0);
+        let previous_len = self.bytes.len();
+        self.bytes.resize(previous_len.max(HEAD_BYTES), 0);
         put_sized(&mut self.bytes, Some(&self.record));
         if self.bytes.len() > bytes_max {
-            self.bytes.truncate(before);
+            self.bytes.truncate(previous_len);
             return false;
         }
         self.latest = if self.first.is_some() { self.latest.max(record.time) } else { record.time };
-        (self.first, self.span, self.count) = (Some((first_offset, first_time)), span, self.count + 1);
+        self.first = Some(base);
+        self.span = offset_delta;
+        self.count += 1;
         true
     }
 
-    /// Extends the batch over an offset without a record. A batch may have only such offsets, as after a compaction.
-    /// Returns false, and changes nothing, if the offset is too far from the first.
+    /// Extends the batch's offset range without adding a record, as log compaction does. A batch may consist only of
+    /// such offsets. Returns false, and leaves the batch unchanged, if the offset delta would overflow.
     pub fn skip(&mut self, offset: i64) -> bool {
-        let (first_offset, _) = *self.first.get_or_insert((offset, -1));
-        let Ok(span) = i32::try_from(offset - first_offset) else { return false };
+        let base = *self.first.get_or_insert(BatchBase { offset, timestamp: -1 });
+        let Ok(offset_delta) = i32::try_from(offset - base.offset) else { return false };
         self.bytes.resize(self.bytes.len().max(HEAD_BYTES), 0);
-        self.span = span;
+        self.span = offset_delta;
         true
     }
 
-    /// Returns how many bytes it has.
+    /// Returns the size of the batch in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Returns whether it covers no offset.
+    /// Returns whether the batch covers no offsets.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()
     }
 
-    /// Returns the batch. Without records it has no bytes.
+    /// Writes the batch header and returns the encoded batch, or no bytes if the batch covers no offsets.
     pub fn finish(mut self) -> Vec<u8> {
-        let Some((offset, time)) = self.first else { return Vec::new() };
+        let Some(BatchBase { offset, timestamp }) = self.first else { return Vec::new() };
         let len = u32::try_from(self.bytes.len() - COUNTED_FROM).unwrap_or(u32::MAX);
-        let (mut front, checked) = self.bytes.split_at_mut(CHECKED_FROM);
-        let mut head = &mut *checked;
-        head.put_i16(0);
-        head.put_i32(self.span);
-        head.put_i64(time);
-        head.put_i64(self.latest);
-        // There is no producer, so its id, its epoch and its sequence are -1.
-        head.put_bytes(0xff, 14);
-        head.put_i32(self.count);
+        let (mut front, checksummed) = self.bytes.split_at_mut(CHECKED_FROM);
+        let mut header = &mut *checksummed;
+        header.put_i16(0);
+        header.put_i32(self.span);
+        header.put_i64(timestamp);
+        header.put_i64(self.latest);
+        // The producer id, producer epoch and base sequence are all -1.
+        header.put_bytes(0xff, 14);
+        header.put_i32(self.count);
         front.put_i64(offset);
         front.put_u32(len);
         front.put_i32(self.epoch);
         front.put_i8(MAGIC);
-        front.put_uint(checksum(CrcAlgorithm::Crc32Iscsi, checked), 4);
+        front.put_uint(checksum(CrcAlgorithm::Crc32Iscsi, checksummed), 4);
         self.bytes
     }
 }

@@ -1,4 +1,5 @@
-//! A consumer's request for records. Some consumers name hundreds of topics in each one, so reading it takes no memory for each.
+//! The Fetch request. Some consumers list hundreds of topics in every fetch, so topics are parsed lazily, without an
+//! allocation per topic.
 
 use bytes::Bytes;
 
@@ -6,36 +7,36 @@ use crate::Outcome;
 use crate::read::{Reader, required};
 use crate::request::epoch;
 
-/// A request for records.
+/// A Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetching {
-    /// How long the response may wait for `bytes_min`.
+    /// How long the broker may wait for `min_bytes` of records.
     pub wait_ms: i32,
-    /// How many bytes make a response worth sending.
+    /// The broker responds as soon as this many bytes are available.
     pub bytes_min: i32,
-    /// The most bytes of all partitions together.
+    /// The size limit for all partitions together.
     pub bytes_max: i32,
     /// The topics, in the order of the request.
     pub topics: Vec<Question>,
 }
 
-/// What a consumer wants of one topic, as the bytes that it has sent. Most are the same as in its last request, and need
-/// not be read again.
+/// One topic of a Fetch request, still in wire format. It usually equals that of the consumer's previous fetch, so the
+/// broker can compare the bytes instead of parsing them again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
     version: i16,
-    /// The name and the list of partitions. Their lengths and the name's UTF-8 are checked.
+    /// The topic name and the partition array. Their lengths and the name's UTF-8 have been validated.
     bytes: Bytes,
 }
 
-/// What a consumer wants of one partition.
+/// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// The first offset.
+    /// The offset to fetch from.
     pub offset: i64,
-    /// The most bytes.
+    /// The size limit for this partition.
     pub bytes_max: i32,
-    /// The leader epoch that it takes for the present one, if it knows any.
+    /// The current leader epoch as the consumer knows it, if it knows one.
     pub epoch: Option<i32>,
 }
 
@@ -49,37 +50,45 @@ impl Question {
         name.and_then(|name| str::from_utf8(name).ok()).unwrap_or_default()
     }
 
-    /// Returns the number of each partition, and what is wanted of it.
-    #[expect(clippy::missing_panics_doc, reason = "only a checked request makes a question")]
+    /// Parses the partitions, and returns each with its index.
+    #[expect(clippy::missing_panics_doc, reason = "this type is only built from a validated request")]
     pub fn partitions(&self) -> Vec<(i32, Wanted)> {
-        let mut from = Reader::new(self.bytes.slice(2 + self.topic().len()..), self.version);
-        from.list(partition).expect("its length was checked when the request was read")
+        let mut reader = Reader::new(self.bytes.slice(2 + self.topic().len()..), self.version);
+        reader.list(partition).expect("its length was checked when the request was read")
     }
 
-    /// Returns a copy that does not keep the whole request in memory.
+    /// Returns a deep copy, which does not keep the whole request buffer alive.
     #[must_use]
     pub fn to_keep(&self) -> Question {
         Question { version: self.version, bytes: Bytes::copy_from_slice(&self.bytes) }
     }
 }
 
-pub(crate) fn fetching(from: &mut Reader) -> Outcome<Fetching> {
-    let (_replica, wait_ms, bytes_min, bytes_max) = (from.i32()?, from.i32()?, from.i32()?, from.i32()?);
-    // The response never begins a session, so each request names all its partitions.
-    let (_isolation, _session_and_its_epoch) = (from.i8()?, from.since(7, Reader::i64)?);
-    let version = from.version();
-    let question =
-        |from: &mut Reader| Ok(Question { version, bytes: from.topic_unread(partition_bytes(version))? });
-    Ok(Fetching { wait_ms, bytes_min, bytes_max, topics: required(from.nullable_list(question)?)? })
+pub(crate) fn fetching(reader: &mut Reader) -> Outcome<Fetching> {
+    let _replica_id = reader.i32()?;
+    let wait_ms = reader.i32()?;
+    let bytes_min = reader.i32()?;
+    let bytes_max = reader.i32()?;
+    let _isolation_level = reader.i8()?;
+    // The broker never creates a fetch session, so every request lists all of its partitions.
+    let _session_id_and_epoch = reader.since(7, Reader::i64)?;
+    let version = reader.version();
+    let read_topic =
+        |reader: &mut Reader| Ok(Question { version, bytes: reader.topic_unread(partition_bytes(version))? });
+    let topics = required(reader.nullable_list(read_topic)?)?;
+    Ok(Fetching { wait_ms, bytes_min, bytes_max, topics })
 }
 
-fn partition(from: &mut Reader) -> Outcome<(i32, Wanted)> {
-    let (number, epoch, offset, _start) =
-        (from.i32()?, epoch(from, 9)?, from.i64()?, from.since(5, Reader::i64)?);
-    Ok((number, Wanted { offset, bytes_max: from.i32()?, epoch }))
+fn partition(reader: &mut Reader) -> Outcome<(i32, Wanted)> {
+    let index = reader.i32()?;
+    let epoch = epoch(reader, 9)?;
+    let offset = reader.i64()?;
+    let _log_start_offset = reader.since(5, Reader::i64)?;
+    let bytes_max = reader.i32()?;
+    Ok((index, Wanted { offset, bytes_max, epoch }))
 }
 
-/// Returns how many bytes [`partition`] reads.
+/// Returns the encoded size of one partition of a Fetch request.
 fn partition_bytes(version: i16) -> usize {
     16 + if version >= 5 { 8 } else { 0 } + if version >= 9 { 4 } else { 0 }
 }

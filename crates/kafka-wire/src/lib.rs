@@ -1,15 +1,15 @@
-//! Kafka's protocol as a broker needs it. Everything here is pure: bytes go in, and values come out.
+//! The broker side of the Kafka wire protocol. The crate is pure: it only encodes and decodes.
 //!
-//! | Where | What |
+//! | Types | Purpose |
 //! |---|---|
-//! | [`Api`], [`Header`] | the kinds of requests with the versions that are offered, and the beginning of a request |
-//! | [`Request`], [`Response`] | the fields of each kind that a single broker needs |
-//! | [`Batch`], [`BatchWriter`] | the records that a producer sends, and those that a consumer gets |
-//! | [`Code`], [`Refusal`] | why a request is refused |
+//! | [`Api`], [`Header`] | API keys, their supported versions, and the request header |
+//! | [`Request`], [`Response`] | the fields of each API that a single broker needs |
+//! | [`Batch`], [`BatchWriter`] | decoding produced record batches, and encoding fetched ones |
+//! | [`Code`], [`Refusal`] | error codes and messages |
 //!
-//! Only versions without tagged fields are offered, and all current clients accept these. The exception is `Metadata` 9, without which
-//! clients ignore leader epochs. No length or count from the wire
-//! reserves memory before it is checked against the bytes that are there.
+//! Only non-flexible versions (without tagged fields) are supported, which all current clients accept. The exception is
+//! `Metadata` v9, without which clients ignore leader epochs. Lengths and counts from the wire are checked against the
+//! remaining input before any memory is allocated for them.
 
 mod api;
 mod batch;
@@ -30,12 +30,13 @@ pub use fetch::{Fetching, Question, Wanted};
 pub use refusal::{Code, Refusal};
 pub use request::{Alteration, Committing, Joining, Member, NewTopic, Operation, Request, Resource};
 pub use response::{
-    Config, Described, DescribedMember, Fetched, FetchedTopic, Joined, Listed, Node, Response,
+    CommittedOffset, Config, Described, DescribedMember, EpochEndOffset, Fetched, FetchedTopic,
+    JoinGroupMember, Joined, Listed, ListedOffset, Node, Response,
 };
 pub use subscription::{CONSUMER, subscribed_topics};
 
-/// A value for each partition of some topics, with the name of the topic and the number of the partition.
+/// A value per partition, grouped by topic: `(topic name, [(partition index, value)])`.
 pub type Topics<T> = Vec<(String, Vec<(i32, T)>)>;
 
-/// A value, or why there is none.
+/// A result whose error is a Kafka error code with a message.
 pub type Outcome<T> = Result<T, Refusal>;

@@ -1,17 +1,17 @@
-//! `Reader`: takes the protocol's numbers, texts and lists from the front of a request.
+//! `Reader`: decodes the protocol's integers, strings and arrays from a request.
 
 use bytes::{Buf, Bytes};
 
 use crate::{Code, Outcome, Refusal, Topics};
 
-/// All lists of one request together have at most so many items. Each takes memory, and gets a part of the response.
+/// The limit on the total number of array elements in one request. Each element costs memory and adds to the response.
 const ITEMS_MAX: usize = 20_000;
 
 pub(crate) struct Reader {
     bytes: Bytes,
     version: i16,
     items_left: usize,
-    /// Whether texts and lists have lengths of variable size, and structures end with tagged fields.
+    /// Whether this is a flexible version: strings and arrays have varint lengths, and structs end with tagged fields.
     is_flexible: bool,
 }
 
@@ -36,15 +36,19 @@ impl Reader {
         self.version
     }
 
-    /// Reads the rest as a version with tagged fields, of which the header has some too.
+    /// Switches to the flexible encoding, and skips the tagged fields of the request header.
     pub(crate) fn become_flexible(&mut self) -> Outcome<()> {
         self.is_flexible = true;
         self.skip_tags()
     }
 
     pub(crate) fn skip_tags(&mut self) -> Outcome<()> {
-        for _ in 0..if self.is_flexible { self.varint()? } else { 0 } {
-            let (_tag, len) = (self.varint()?, self.varint()?);
+        if !self.is_flexible {
+            return Ok(());
+        }
+        for _ in 0..self.varint()? {
+            let _tag = self.varint()?;
+            let len = self.varint()?;
             self.take(len)?;
         }
         Ok(())
@@ -86,24 +90,25 @@ impl Reader {
         self.bytes.try_get_i64().map_err(cut_short)
     }
 
-    /// Reads a field that requests have from this version on.
+    /// Reads a field that was added in `version`. Returns `None` for older requests.
     pub(crate) fn since<T>(
         &mut self,
         version: i16,
         read: impl FnOnce(&mut Reader) -> Outcome<T>,
     ) -> Outcome<Option<T>> {
-        (self.version >= version).then(|| read(self)).transpose()
+        if self.version >= version { read(self).map(Some) } else { Ok(None) }
     }
 
-    /// A negative length stands for null.
+    /// Consumes `len` bytes. A negative length means null.
     fn take(&mut self, len: i32) -> Outcome<Option<Bytes>> {
-        match usize::try_from(len) {
-            Ok(len) if len > self.bytes.len() => Err(cut_short(())),
-            len => Ok(len.ok().map(|len| self.bytes.split_to(len))),
+        let Ok(len) = usize::try_from(len) else { return Ok(None) };
+        if len > self.bytes.len() {
+            return Err(cut_short(()));
         }
+        Ok(Some(self.bytes.split_to(len)))
     }
 
-    /// Returns a part of the request, which keeps the whole of it in memory. Null counts as empty.
+    /// Reads a byte array without copying, so the result keeps the whole request buffer alive. Null is read as empty.
     pub(crate) fn shared_bytes(&mut self) -> Outcome<Bytes> {
         let len = self.i32()?;
         Ok(self.take(len)?.unwrap_or_default())
@@ -115,8 +120,8 @@ impl Reader {
 
     pub(crate) fn nullable_text(&mut self) -> Outcome<Option<String>> {
         let len = if self.is_flexible { self.varint()? - 1 } else { self.i16()?.into() };
-        let text = self.take(len)?.map(|bytes| String::from_utf8(bytes.to_vec())).transpose();
-        text.map_err(not_text)
+        let Some(bytes) = self.take(len)? else { return Ok(None) };
+        String::from_utf8(bytes.to_vec()).map(Some).map_err(not_text)
     }
 
     pub(crate) fn text(&mut self) -> Outcome<String> {
@@ -127,10 +132,8 @@ impl Reader {
         &mut self,
         mut item: impl FnMut(&mut Reader) -> Outcome<T>,
     ) -> Outcome<Option<Vec<T>>> {
-        let Ok(count) = usize::try_from(if self.is_flexible { self.varint()? - 1 } else { self.i32()? })
-        else {
-            return Ok(None);
-        };
+        let count = if self.is_flexible { self.varint()? - 1 } else { self.i32()? };
+        let Ok(count) = usize::try_from(count) else { return Ok(None) };
         self.count_items(count)?;
         (0..count).map(|_| item(self)).collect::<Outcome<_>>().map(Some)
     }
@@ -142,32 +145,38 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns the bytes of a topic's name and of its partitions, which all have the same length. The version has no tagged fields.
+    /// Validates a topic name and its array of fixed-size partitions, and returns them unparsed. Only for non-flexible
+    /// versions.
     pub(crate) fn topic_unread(&mut self, partition_bytes: usize) -> Outcome<Bytes> {
         let mut rest = &self.bytes[..];
         let len = required(usize::try_from(rest.try_get_i16().map_err(cut_short)?).ok())?;
         let (name, mut rest) = rest.split_at_checked(len).ok_or_else(|| cut_short(()))?;
         str::from_utf8(name).map_err(not_text)?;
         let count = usize::try_from(rest.try_get_i32().map_err(cut_short)?).unwrap_or(0);
-        let (head, left) = (self.bytes.len() - rest.len(), rest.len());
+        let header_len = self.bytes.len() - rest.len();
+        let remaining = rest.len();
         self.count_items(count)?;
-        if count * partition_bytes > left {
+        if count * partition_bytes > remaining {
             return Err(cut_short(()));
         }
-        Ok(self.bytes.split_to(head + count * partition_bytes))
+        Ok(self.bytes.split_to(header_len + count * partition_bytes))
     }
 
-    /// Null counts as empty.
+    /// Reads an array. Null is read as empty.
     pub(crate) fn list<T>(&mut self, item: impl FnMut(&mut Reader) -> Outcome<T>) -> Outcome<Vec<T>> {
         Ok(self.nullable_list(item)?.unwrap_or_default())
     }
 
-    /// Reads topics with their partitions. `fields` reads what follows the number of a partition.
+    /// Reads an array of topics with their partitions. `fields` reads the fields after each partition index.
     pub(crate) fn nullable_topics<T>(
         &mut self,
         fields: impl Fn(&mut Reader) -> Outcome<T>,
     ) -> Outcome<Option<Topics<T>>> {
-        self.nullable_list(|topic| Ok((topic.text()?, topic.list(|part| Ok((part.i32()?, fields(part)?)))?)))
+        self.nullable_list(|reader| {
+            let name = reader.text()?;
+            let partitions = reader.list(|reader| Ok((reader.i32()?, fields(reader)?)))?;
+            Ok((name, partitions))
+        })
     }
 
     pub(crate) fn topics<T>(&mut self, fields: impl Fn(&mut Reader) -> Outcome<T>) -> Outcome<Topics<T>> {

@@ -1,4 +1,4 @@
-//! `Refusal`: one of Kafka's error codes, with a sentence for people.
+//! Kafka's error codes, and an error type that adds a message.
 
 use std::fmt;
 
@@ -53,19 +53,19 @@ pub enum Code {
     InvalidRecord = 87,
 }
 
-/// Why a request, or a part of it, is refused.
+/// The error for a request, or for one topic or partition in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The client acts by this.
+    /// The error code, which determines how the client reacts.
     pub code: Code,
-    /// Only some responses have room for this.
+    /// A human-readable message. Only some responses have a field for it.
     pub why: String,
 }
 
 impl Code {
-    /// Returns a refusal with this code.
-    pub fn because(self, why: impl Into<String>) -> Refusal {
-        Refusal { code: self, why: why.into() }
+    /// Creates an error with this code and a message.
+    pub fn because(self, message: impl Into<String>) -> Refusal {
+        Refusal { code: self, why: message.into() }
     }
 }
 

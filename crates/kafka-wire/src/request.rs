@@ -1,4 +1,4 @@
-//! `Request`: the fields of a request that this broker acts on. The others are passed over.
+//! Request decoding. Only the fields that this broker uses are kept.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use crate::fetch::{Fetching, fetching};
 use crate::read::Reader;
 use crate::{Api, Code, Outcome, Topics};
 
-/// A request of any offered version.
+/// A decoded request of any supported version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the kinds and their fields are those of Kafka's protocol")]
 pub enum Request {
@@ -17,7 +17,7 @@ pub enum Request {
     SaslAuthenticate {
         message: Bytes,
     },
-    /// Without topics, it asks for all.
+    /// `topics: None` requests all topics.
     Metadata {
         topics: Option<Vec<String>>,
         may_create: bool,
@@ -26,7 +26,7 @@ pub enum Request {
         topics: Vec<NewTopic>,
         is_dry_run: bool,
     },
-    /// Each topic has the number that it is to have.
+    /// Each topic comes with its new total partition count.
     CreatePartitions {
         topics: Vec<(String, i32)>,
         is_dry_run: bool,
@@ -37,13 +37,14 @@ pub enum Request {
     DescribeConfigs {
         resources: Vec<Resource>,
     },
-    /// Unless it is incremental, the settings that a resource does not name go back to their defaults.
+    /// Also represents `IncrementalAlterConfigs`. A non-incremental request resets all configs that it does not list to
+    /// their defaults.
     AlterConfigs {
         resources: Vec<Alteration>,
         is_incremental: bool,
         is_dry_run: bool,
     },
-    /// Each partition has the epoch whose end is wanted.
+    /// Each partition has the leader epoch whose end offset is requested.
     OffsetForLeaderEpoch {
         epochs: Topics<i32>,
     },
@@ -54,13 +55,13 @@ pub enum Request {
     InitProducerId {
         is_transactional: bool,
     },
-    /// Each partition has the bytes of a [`Batch`](crate::Batch).
+    /// Each partition has one encoded [`Batch`](crate::Batch).
     Produce {
         acks: i16,
         batches: Topics<Bytes>,
     },
     Fetch(Fetching),
-    /// Each partition has a time in milliseconds, or -1 for its end, or -2 for its beginning.
+    /// Each partition has a timestamp in milliseconds, -1 for the latest offset, or -2 for the earliest.
     ListOffsets {
         times: Topics<i64>,
     },
@@ -68,13 +69,13 @@ pub enum Request {
         is_for_transaction: bool,
     },
     JoinGroup(Joining),
-    /// The leader of a group sends the assignment of each member.
+    /// Only the group leader sends assignments, as pairs of member id and assignment.
     SyncGroup {
         member: Member,
         assignments: Vec<(String, Bytes)>,
     },
     Heartbeat(Member),
-    /// Each member has its id, and the name of its instance if it is static.
+    /// Each member has its member id and, if it is static, its `group.instance.id`.
     LeaveGroup {
         group: String,
         members: Vec<(String, Option<String>)>,
@@ -83,7 +84,7 @@ pub enum Request {
         member: Member,
         offsets: Topics<Committing>,
     },
-    /// Without topics, it asks for all.
+    /// `topics: None` requests all topics.
     OffsetFetch {
         group: String,
         topics: Option<Topics<()>>,
@@ -97,204 +98,231 @@ pub enum Request {
     },
 }
 
-/// A topic that is to be created.
+/// One topic of a `CreateTopics` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// The number of its partitions, or -1 for the broker's choice.
+    /// The partition count, or -1 for the broker's default.
     pub partitions: i32,
-    /// The number of copies of each, or -1 for the broker's choice.
+    /// The replication factor, or -1 for the broker's default.
     pub replicas: i16,
-    /// Its settings.
+    /// The topic configs, as pairs of name and value.
     pub configs: Vec<(String, Option<String>)>,
 }
 
-/// Something whose settings are asked for.
+/// One resource of a `DescribeConfigs` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
-    /// It is [`Resource::TOPIC`] for a topic.
+    /// The resource type, such as [`Resource::TOPIC`].
     pub kind: i8,
-    /// Its name.
+    /// The resource name.
     pub name: String,
-    /// The names of the settings that are wanted. `None` stands for all.
+    /// The requested config names, or `None` for all.
     pub keys: Option<Vec<String>>,
 }
 
 impl Resource {
-    /// The kind of a broker.
+    /// The resource type of a broker.
     pub const BROKER: i8 = 4;
 
-    /// The kind of a topic.
+    /// The resource type of a topic.
     pub const TOPIC: i8 = 2;
 }
 
-/// The offset of a group in one partition.
+/// One partition of an `OffsetCommit` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committing {
-    /// The offset that it reads next.
+    /// The offset that the group will read next.
     pub offset: i64,
-    /// The leader epoch of the last record that it has read, if it knows that.
+    /// The leader epoch of the last consumed record, if known.
     pub epoch: Option<i32>,
-    /// Any text.
+    /// An arbitrary string that is stored with the offset.
     pub text: String,
 }
 
-/// Changes of the settings of one resource.
+/// One resource of an `AlterConfigs` or `IncrementalAlterConfigs` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alteration {
-    /// It is [`Resource::TOPIC`] for a topic.
+    /// The resource type, such as [`Resource::TOPIC`].
     pub kind: i8,
-    /// Its name.
+    /// The resource name.
     pub name: String,
-    /// The name of each setting, with what is done to it, and the value for that.
+    /// The changes, each with a config name, an operation and a value.
     pub configs: Vec<(String, Operation, Option<String>)>,
 }
 
-/// What is done to a setting.
+/// An operation on a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// It gets the value, or else its default.
+    /// Sets the value. A null value restores the default.
     Set,
-    /// It gets its default.
+    /// Restores the default.
     Delete,
-    /// Its list gains the value.
+    /// Adds the value to a list config.
     Append,
-    /// Its list loses the value.
+    /// Removes the value from a list config.
     Subtract,
 }
 
-/// The sender of a request, as a member of a group.
+/// Identifies the group member that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// The name of the group.
+    /// The group id.
     pub group: String,
-    /// The generation of the group that it knows, or -1.
+    /// The generation that the member belongs to, or -1.
     pub generation: i32,
-    /// Its id, which is empty until it has joined.
+    /// The member id, which is empty before the first join.
     pub id: String,
-    /// The name of its instance, if it is a static member.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
 }
 
-/// A request to join a group.
+/// A `JoinGroup` request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joining {
-    /// Who joins.
+    /// The joining member.
     pub member: Member,
-    /// How long it may be silent.
+    /// The session timeout: the member is removed after this long without a heartbeat.
     pub session_ms: i32,
-    /// How long it may take to join again.
+    /// The rebalance timeout: how long the coordinator waits for the member to rejoin.
     pub rebalance_ms: i32,
-    /// The kind of the group, such as `consumer`.
+    /// The protocol type, such as `consumer`.
     pub kind: String,
-    /// The ways of assigning that it knows, in the order of its preference, each with its wishes.
+    /// The supported protocols (assignment strategies) in order of preference, each with its metadata (the
+    /// subscription).
     pub protocols: Vec<(String, Bytes)>,
 }
 
 impl Request {
-    /// Reads what follows the header.
+    /// Decodes a request body.
     ///
     /// # Errors
     /// [`Code::InvalidRequest`].
     pub fn read(api: Api, version: i16, body: Bytes) -> Outcome<Request> {
-        let from = &mut Reader::new(body, version);
+        let reader = &mut Reader::new(body, version);
         Ok(match api {
             Api::ApiVersions => Request::ApiVersions,
-            Api::SaslHandshake => Request::SaslHandshake { mechanism: from.text()? },
-            Api::SaslAuthenticate => Request::SaslAuthenticate { message: from.bytes()? },
-            Api::Metadata => metadata(from)?,
+            Api::SaslHandshake => Request::SaslHandshake { mechanism: reader.text()? },
+            Api::SaslAuthenticate => Request::SaslAuthenticate { message: reader.bytes()? },
+            Api::Metadata => metadata(reader)?,
             Api::CreateTopics => {
-                let (topics, _timeout) = (from.list(new_topic)?, from.i32()?);
-                Request::CreateTopics { topics, is_dry_run: from.since(1, Reader::bool)?.unwrap_or(false) }
+                let topics = reader.list(new_topic)?;
+                let _timeout_ms = reader.i32()?;
+                Request::CreateTopics { topics, is_dry_run: reader.since(1, Reader::bool)?.unwrap_or(false) }
             }
-            Api::CreatePartitions => more_partitions(from)?,
-            Api::DeleteTopics => Request::DeleteTopics { topics: from.list(Reader::text)? },
-            Api::DescribeConfigs => Request::DescribeConfigs { resources: from.list(resource)? },
+            Api::CreatePartitions => more_partitions(reader)?,
+            Api::DeleteTopics => Request::DeleteTopics { topics: reader.list(Reader::text)? },
+            Api::DescribeConfigs => Request::DescribeConfigs { resources: reader.list(resource)? },
             Api::AlterConfigs | Api::IncrementalAlterConfigs => {
-                altering(from, api == Api::IncrementalAlterConfigs)?
+                altering(reader, api == Api::IncrementalAlterConfigs)?
             }
             Api::OffsetForLeaderEpoch => {
-                let _replica = from.since(3, Reader::i32)?;
-                Request::OffsetForLeaderEpoch {
-                    epochs: from.topics(|from| from.since(2, Reader::i32).and_then(|_present| from.i32()))?,
-                }
+                let _replica_id = reader.since(3, Reader::i32)?;
+                let epochs = reader.topics(|reader| {
+                    let _current_leader_epoch = reader.since(2, Reader::i32)?;
+                    reader.i32()
+                })?;
+                Request::OffsetForLeaderEpoch { epochs }
             }
             Api::OffsetDelete => {
-                Request::OffsetDelete { group: from.text()?, topics: from.topics(|_| Ok(()))? }
+                Request::OffsetDelete { group: reader.text()?, topics: reader.topics(|_| Ok(()))? }
             }
             Api::InitProducerId => {
-                Request::InitProducerId { is_transactional: from.nullable_text()?.is_some() }
+                Request::InitProducerId { is_transactional: reader.nullable_text()?.is_some() }
             }
             Api::Produce => {
-                let (_transaction, acks, _timeout) =
-                    (from.since(3, Reader::nullable_text)?, from.i16()?, from.i32()?);
-                Request::Produce { acks, batches: from.topics(Reader::shared_bytes)? }
+                let _transactional_id = reader.since(3, Reader::nullable_text)?;
+                let acks = reader.i16()?;
+                let _timeout_ms = reader.i32()?;
+                Request::Produce { acks, batches: reader.topics(Reader::shared_bytes)? }
             }
-            Api::Fetch => Request::Fetch(fetching(from)?),
+            Api::Fetch => Request::Fetch(fetching(reader)?),
             Api::ListOffsets => {
-                let (_replica, _isolation) = (from.i32()?, from.since(2, Reader::i8)?);
-                Request::ListOffsets {
-                    times: from.topics(|from| from.since(4, Reader::i32).and_then(|_epoch| from.i64()))?,
-                }
+                let _replica_id = reader.i32()?;
+                let _isolation_level = reader.since(2, Reader::i8)?;
+                let times = reader.topics(|reader| {
+                    let _current_leader_epoch = reader.since(4, Reader::i32)?;
+                    reader.i64()
+                })?;
+                Request::ListOffsets { times }
             }
             Api::FindCoordinator => {
-                let _key = from.nullable_text()?;
-                Request::FindCoordinator { is_for_transaction: from.since(1, Reader::bool)?.unwrap_or(false) }
+                let _key = reader.nullable_text()?;
+                Request::FindCoordinator {
+                    is_for_transaction: reader.since(1, Reader::bool)?.unwrap_or(false),
+                }
             }
-            Api::JoinGroup => Request::JoinGroup(joining(from)?),
+            Api::JoinGroup => Request::JoinGroup(joining(reader)?),
             Api::SyncGroup => {
-                Request::SyncGroup { member: member(from, 3)?, assignments: from.list(named_bytes)? }
+                Request::SyncGroup { member: member(reader, 3)?, assignments: reader.list(named_bytes)? }
             }
-            Api::Heartbeat => Request::Heartbeat(member(from, 3)?),
+            Api::Heartbeat => Request::Heartbeat(member(reader, 3)?),
             Api::LeaveGroup if version < 3 => {
-                Request::LeaveGroup { group: from.text()?, members: vec![(from.text()?, None)] }
+                Request::LeaveGroup { group: reader.text()?, members: vec![(reader.text()?, None)] }
             }
-            Api::LeaveGroup => Request::LeaveGroup { group: from.text()?, members: from.list(named_text)? },
+            Api::LeaveGroup => {
+                Request::LeaveGroup { group: reader.text()?, members: reader.list(named_text)? }
+            }
             Api::OffsetCommit => {
-                let (member, _retention) = (member(from, 7)?, (version < 5).then(|| from.i64()).transpose()?);
-                Request::OffsetCommit { member, offsets: from.topics(committing)? }
+                let member = member(reader, 7)?;
+                if version < 5 {
+                    let _retention_time_ms = reader.i64()?;
+                }
+                Request::OffsetCommit { member, offsets: reader.topics(committing)? }
             }
             Api::OffsetFetch => {
-                Request::OffsetFetch { group: from.text()?, topics: from.nullable_topics(|_| Ok(()))? }
+                Request::OffsetFetch { group: reader.text()?, topics: reader.nullable_topics(|_| Ok(()))? }
             }
             Api::ListGroups => Request::ListGroups,
-            Api::DescribeGroups => Request::DescribeGroups { groups: from.list(Reader::text)? },
-            Api::DeleteGroups => Request::DeleteGroups { groups: from.list(Reader::text)? },
+            Api::DescribeGroups => Request::DescribeGroups { groups: reader.list(Reader::text)? },
+            Api::DeleteGroups => Request::DeleteGroups { groups: reader.list(Reader::text)? },
         })
     }
 }
 
-fn metadata(from: &mut Reader) -> Outcome<Request> {
-    from.since(9, Reader::become_flexible)?;
-    let topic = |from: &mut Reader| Ok((from.text()?, from.skip_tags()?).0);
-    let topics = from.nullable_list(topic)?.filter(|topics| from.version() > 0 || !topics.is_empty());
-    Ok(Request::Metadata { topics, may_create: from.since(4, Reader::bool)?.unwrap_or(true) })
+fn metadata(reader: &mut Reader) -> Outcome<Request> {
+    reader.since(9, Reader::become_flexible)?;
+    let mut topics = reader.nullable_list(|reader| {
+        let name = reader.text()?;
+        reader.skip_tags()?;
+        Ok(name)
+    })?;
+    // In version 0, an empty array requests all topics.
+    if reader.version() <= 0 && topics.as_ref().is_some_and(Vec::is_empty) {
+        topics = None;
+    }
+    Ok(Request::Metadata { topics, may_create: reader.since(4, Reader::bool)?.unwrap_or(true) })
 }
 
-fn more_partitions(from: &mut Reader) -> Outcome<Request> {
-    let topic =
-        |from: &mut Reader| Ok(((from.text()?, from.i32()?), from.list(|from| from.list(Reader::i32))?).0);
-    let (topics, _timeout) = (from.list(topic)?, from.i32()?);
-    Ok(Request::CreatePartitions { topics, is_dry_run: from.bool()? })
+fn more_partitions(reader: &mut Reader) -> Outcome<Request> {
+    let topics = reader.list(|reader| {
+        let name = reader.text()?;
+        let count = reader.i32()?;
+        let _assignments = reader.list(|reader| reader.list(Reader::i32))?;
+        Ok((name, count))
+    })?;
+    let _timeout_ms = reader.i32()?;
+    Ok(Request::CreatePartitions { topics, is_dry_run: reader.bool()? })
 }
 
-pub(crate) fn epoch(from: &mut Reader, since: i16) -> Outcome<Option<i32>> {
-    Ok(from.since(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
+pub(crate) fn epoch(reader: &mut Reader, since: i16) -> Outcome<Option<i32>> {
+    Ok(reader.since(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
 }
 
-fn committing(from: &mut Reader) -> Outcome<Committing> {
+fn committing(reader: &mut Reader) -> Outcome<Committing> {
     Ok(Committing {
-        offset: from.i64()?,
-        epoch: epoch(from, 6)?,
-        text: from.nullable_text()?.unwrap_or_default(),
+        offset: reader.i64()?,
+        epoch: epoch(reader, 6)?,
+        text: reader.nullable_text()?.unwrap_or_default(),
     })
 }
 
-fn altering(from: &mut Reader, is_incremental: bool) -> Outcome<Request> {
-    let config = |from: &mut Reader| {
-        let name = from.text()?;
-        let operation = match if is_incremental { from.i8()? } else { 0 } {
+fn altering(reader: &mut Reader, is_incremental: bool) -> Outcome<Request> {
+    let config = |reader: &mut Reader| {
+        let name = reader.text()?;
+        let code = if is_incremental { reader.i8()? } else { 0 };
+        let operation = match code {
             0 => Operation::Set,
             1 => Operation::Delete,
             2 => Operation::Append,
@@ -303,50 +331,66 @@ fn altering(from: &mut Reader, is_incremental: bool) -> Outcome<Request> {
                 return Err(Code::InvalidRequest.because(format!("{other} is no operation on a setting")));
             }
         };
-        Ok((name, operation, from.nullable_text()?))
+        Ok((name, operation, reader.nullable_text()?))
     };
-    let resources = from
-        .list(|from| Ok(Alteration { kind: from.i8()?, name: from.text()?, configs: from.list(config)? }))?;
-    Ok(Request::AlterConfigs { resources, is_incremental, is_dry_run: from.bool()? })
+    let resources = reader.list(|reader| {
+        Ok(Alteration { kind: reader.i8()?, name: reader.text()?, configs: reader.list(config)? })
+    })?;
+    Ok(Request::AlterConfigs { resources, is_incremental, is_dry_run: reader.bool()? })
 }
 
-fn resource(from: &mut Reader) -> Outcome<Resource> {
-    Ok(Resource { kind: from.i8()?, name: from.text()?, keys: from.nullable_list(Reader::text)? })
+fn resource(reader: &mut Reader) -> Outcome<Resource> {
+    Ok(Resource { kind: reader.i8()?, name: reader.text()?, keys: reader.nullable_list(Reader::text)? })
 }
 
-fn named_bytes(from: &mut Reader) -> Outcome<(String, Bytes)> {
-    Ok((from.text()?, from.bytes()?))
+fn named_bytes(reader: &mut Reader) -> Outcome<(String, Bytes)> {
+    Ok((reader.text()?, reader.bytes()?))
 }
 
-fn named_text(from: &mut Reader) -> Outcome<(String, Option<String>)> {
-    Ok((from.text()?, from.nullable_text()?))
+fn named_text(reader: &mut Reader) -> Outcome<(String, Option<String>)> {
+    Ok((reader.text()?, reader.nullable_text()?))
 }
 
-fn new_topic(from: &mut Reader) -> Outcome<NewTopic> {
-    let (name, mut partitions, mut replicas) = (from.text()?, from.i32()?, from.i16()?);
-    // A client may name the brokers of each partition in place of the two numbers.
-    let brokers = from.list(|from| Ok((from.i32()?, from.list(Reader::i32)?.len()).1))?;
-    if let Some(most) = brokers.iter().max() {
-        partitions = i32::try_from(brokers.len()).unwrap_or(i32::MAX);
-        replicas = i16::try_from(*most).unwrap_or(i16::MAX);
+fn new_topic(reader: &mut Reader) -> Outcome<NewTopic> {
+    let name = reader.text()?;
+    let mut partitions = reader.i32()?;
+    let mut replicas = reader.i16()?;
+    // A client may send a manual replica assignment instead of the partition count and the replication factor.
+    let replica_counts = reader.list(|reader| {
+        let _partition_index = reader.i32()?;
+        Ok(reader.list(Reader::i32)?.len())
+    })?;
+    if let Some(max_replicas) = replica_counts.iter().max() {
+        partitions = i32::try_from(replica_counts.len()).unwrap_or(i32::MAX);
+        replicas = i16::try_from(*max_replicas).unwrap_or(i16::MAX);
     }
-    Ok(NewTopic { name, partitions, replicas, configs: from.list(named_text)? })
+    Ok(NewTopic { name, partitions, replicas, configs: reader.list(named_text)? })
 }
 
-fn member(from: &mut Reader, instance_since: i16) -> Outcome<Member> {
-    let (group, generation, id) = (from.text()?, from.i32()?, from.text()?);
+fn member(reader: &mut Reader, instance_id_version: i16) -> Outcome<Member> {
+    let group = reader.text()?;
+    let generation = reader.i32()?;
+    let id = reader.text()?;
     Ok(Member {
         group,
         generation,
         id,
-        instance: from.since(instance_since, Reader::nullable_text)?.flatten(),
+        instance: reader.since(instance_id_version, Reader::nullable_text)?.flatten(),
     })
 }
 
-fn joining(from: &mut Reader) -> Outcome<Joining> {
-    let (group, session_ms) = (from.text()?, from.i32()?);
-    let rebalance_ms = if from.version() > 0 { from.i32()? } else { session_ms };
-    let (id, instance) = (from.text()?, from.since(5, Reader::nullable_text)?.flatten());
+fn joining(reader: &mut Reader) -> Outcome<Joining> {
+    let group = reader.text()?;
+    let session_ms = reader.i32()?;
+    let rebalance_ms = if reader.version() > 0 { reader.i32()? } else { session_ms };
+    let id = reader.text()?;
+    let instance = reader.since(5, Reader::nullable_text)?.flatten();
     let member = Member { group, generation: -1, id, instance };
-    Ok(Joining { member, session_ms, rebalance_ms, kind: from.text()?, protocols: from.list(named_bytes)? })
+    Ok(Joining {
+        member,
+        session_ms,
+        rebalance_ms,
+        kind: reader.text()?,
+        protocols: reader.list(named_bytes)?,
+    })
 }

@@ -1,4 +1,4 @@
-//! `Response`: the answers of a cluster with one broker.
+//! Response encoding for a cluster with a single broker.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use crate::api::OFFERED;
 use crate::write::Writer;
 use crate::{Outcome, Resource, Topics};
 
-/// The id of the only broker, and the name of its cluster.
+/// The node id of the only broker, and the cluster id.
 const BROKER: i32 = 1;
 const CLUSTER: &str = "loghold";
 
-/// It stands for a number that is not known, such as the epoch of a leader.
+/// The protocol's value for an unknown number, such as a leader epoch.
 const NONE: i32 = -1;
 
-/// It stands for rights that are not reported.
+/// The value of `authorized_operations` fields when the operations are not reported.
 const NO_OPERATIONS: i32 = i32::MIN;
 
-/// A response, which can be written in any offered version.
+/// A response that can be encoded in any supported version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the kinds and their fields are those of Kafka's protocol")]
 pub enum Response {
@@ -32,34 +32,32 @@ pub enum Response {
     CreateTopics(Vec<(String, Outcome<()>)>),
     CreatePartitions(Vec<(String, Outcome<()>)>),
     DeleteTopics(Vec<(String, Outcome<()>)>),
-    /// Each resource has its kind and its name.
+    /// Each result comes with its resource type and resource name.
     DescribeConfigs(Vec<(i8, String, Outcome<Vec<Config>>)>),
-    /// The same, for both kinds of request.
+    /// Also the response to `IncrementalAlterConfigs`. Each result comes with its resource type and resource name.
     AlterConfigs(Vec<(i8, String, Outcome<()>)>),
-    /// Each partition has an epoch, and the offset at which it ends.
-    OffsetForLeaderEpoch(Topics<Outcome<(i32, i64)>>),
+    OffsetForLeaderEpoch(Topics<Outcome<EpochEndOffset>>),
     OffsetDelete(Outcome<Topics<Outcome<()>>>),
     InitProducerId(Outcome<i64>),
-    /// Each partition has the offset of the first record.
+    /// Each partition has the base offset of the appended batch.
     Produce(Topics<Outcome<i64>>),
-    /// The answers of topics without new records are shared with later responses.
+    /// The topics are reference-counted, so that later responses can reuse those without new records.
     Fetch(Vec<Arc<FetchedTopic>>),
-    /// Each partition has a time, an offset and an epoch, each of which is -1 if there is none.
-    ListOffsets(Topics<Outcome<(i64, i64, i32)>>),
+    ListOffsets(Topics<Outcome<ListedOffset>>),
     FindCoordinator(Outcome<Node>),
     JoinGroup(Outcome<Joined>),
-    /// It has the member's assignment.
+    /// Contains the member's assignment.
     SyncGroup(Outcome<Bytes>),
     Heartbeat(Outcome<()>),
-    /// Each member has its id and its instance.
+    /// Each result comes with the member id and the `group.instance.id`.
     LeaveGroup(Vec<(String, Option<String>, Outcome<()>)>),
     OffsetCommit(Topics<Outcome<()>>),
-    /// Each partition has its offset or -1, and its text.
+    /// `status` is the group-level error code.
     OffsetFetch {
         all: Outcome<()>,
-        offsets: Topics<Outcome<(i64, String)>>,
+        offsets: Topics<Outcome<CommittedOffset>>,
     },
-    /// Each group has its name and its kind.
+    /// Pairs of group id and protocol type.
     ListGroups(Outcome<Vec<(String, String)>>),
     DescribeGroups(Vec<(String, Outcome<Described>)>),
     DeleteGroups(Vec<(String, Outcome<()>)>),
@@ -68,125 +66,169 @@ pub enum Response {
 /// The address at which clients reach the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// A name, or an IP address without brackets.
+    /// A host name, or an IP address without brackets.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
-/// A topic that exists.
+/// One topic of a `Metadata` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// The number of its partitions.
+    /// The partition count.
     pub partitions: i32,
-    /// The leader epoch of all of them.
+    /// The leader epoch, which all partitions share.
     pub epoch: i32,
 }
 
-/// A setting.
+/// One config of a `DescribeConfigs` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
-    /// Its value.
+    /// The effective value.
     pub value: String,
-    /// Whether the topic has that as its own.
+    /// Whether the value is a topic-level override rather than a default.
     pub is_own: bool,
 }
 
-/// The name of a topic, and what a consumer gets of each partition.
+/// One topic of a Fetch response: its name, and the result for each partition index.
 pub type FetchedTopic = (String, Vec<(i32, Outcome<Fetched>)>);
 
-/// The records of one partition.
+/// One partition of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fetched {
-    /// The first offset that the partition has.
+    /// The log start offset.
     pub start: i64,
-    /// The offset of its next record.
+    /// The high watermark: the offset of the next record.
     pub end: i64,
-    /// The result of a [`BatchWriter`](crate::BatchWriter).
+    /// A record batch, encoded by [`BatchWriter`](crate::BatchWriter).
     pub records: Vec<u8>,
 }
 
-/// A new generation of a group, as one member gets it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Joined {
-    /// Its number.
-    pub generation: i32,
-    /// The way of assigning that all members know.
-    pub protocol: String,
-    /// The id of the member that assigns.
-    pub leader: String,
-    /// The id of the member that gets this.
-    pub member: String,
-    /// Only the leader gets the members, each with its id, its instance and its wishes.
-    pub members: Vec<(String, Option<String>, Bytes)>,
+/// One partition of a `ListOffsets` response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListedOffset {
+    /// The timestamp of the record at the offset, or -1.
+    pub timestamp: i64,
+    /// The offset, or -1.
+    pub offset: i64,
+    /// The leader epoch, or -1.
+    pub leader_epoch: i32,
 }
 
-/// The state of a group.
+impl ListedOffset {
+    /// The result when no record matches.
+    pub const NONE: ListedOffset = ListedOffset { timestamp: -1, offset: -1, leader_epoch: NONE };
+}
+
+/// One partition of an `OffsetForLeaderEpoch` response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochEndOffset {
+    /// The leader epoch, or -1.
+    pub leader_epoch: i32,
+    /// The offset at which the epoch ended, or -1.
+    pub end_offset: i64,
+}
+
+impl EpochEndOffset {
+    /// The result for an undefined epoch.
+    pub const NONE: EpochEndOffset = EpochEndOffset { leader_epoch: NONE, end_offset: -1 };
+}
+
+/// One partition of an `OffsetFetch` response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommittedOffset {
+    /// The committed offset, or -1 if there is none.
+    pub offset: i64,
+    /// The string that was committed with the offset.
+    pub metadata: String,
+}
+
+/// A successful `JoinGroup` response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Joined {
+    /// The generation id.
+    pub generation: i32,
+    /// The selected protocol (assignment strategy), which all members support.
+    pub protocol: String,
+    /// The member id of the group leader, which computes the assignments.
+    pub leader: String,
+    /// The member id of the recipient.
+    pub member: String,
+    /// All members of the group. Empty unless the recipient is the leader.
+    pub members: Vec<JoinGroupMember>,
+}
+
+/// One member in the group leader's `JoinGroup` response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinGroupMember {
+    /// The member id.
+    pub id: String,
+    /// The `group.instance.id` of a static member.
+    pub instance_id: Option<String>,
+    /// The member's metadata (its subscription) for the selected protocol.
+    pub metadata: Bytes,
+}
+
+/// One group of a `DescribeGroups` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Described {
-    /// One of Kafka's words for it, such as `Stable`.
+    /// The group state, such as `Stable` or `PreparingRebalance`.
     pub state: &'static str,
-    /// Its kind, such as `consumer`.
+    /// The protocol type, such as `consumer`.
     pub kind: String,
-    /// Its way of assigning.
+    /// The selected protocol (assignment strategy).
     pub protocol: String,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<DescribedMember>,
 }
 
-/// The state of a member.
+/// One member of a `DescribeGroups` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// Its id.
+    /// The member id.
     pub id: String,
-    /// The name of its instance, if it is static.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// The name of its client.
+    /// The client id.
     pub client: String,
-    /// The address that it connects from.
+    /// The client's address.
     pub host: String,
-    /// Its wishes.
+    /// The member's metadata (its subscription) for the selected protocol.
     pub metadata: Bytes,
-    /// Its assignment.
+    /// The assignment that the group leader computed for the member.
     pub assignment: Bytes,
 }
 
 impl Response {
-    /// Returns the bytes of the response, with its length in front.
-    pub fn write(&self, correlation: i32, version: i16) -> Vec<u8> {
-        let mut writer = Writer::new(correlation, version);
+    /// Encodes the response, including its length prefix.
+    pub fn write(&self, correlation_id: i32, version: i16) -> Vec<u8> {
+        let mut writer = Writer::new(correlation_id, version);
         let out = &mut writer;
         match self {
-            Response::ApiVersions(outcome) => {
-                let offered = out
-                    .code(outcome)
-                    .list(&OFFERED, |out, (api, low, high)| out.i16(*api as i16).i16(*low).i16(*high));
-                offered.unthrottled_since(1)
-            }
-            Response::SaslHandshake(outcome) => {
-                out.code(outcome).list(&["PLAIN"], |out, name| out.text(name))
-            }
-            Response::SaslAuthenticate(outcome) => {
-                out.code(outcome).why(outcome).bytes(b"").since(1, |out| out.i64(0))
+            Response::ApiVersions(result) => out
+                .code(result)
+                .list(&OFFERED, |out, (api, min, max)| out.i16(*api as i16).i16(*min).i16(*max))
+                .unthrottled_since(1),
+            Response::SaslHandshake(result) => out.code(result).list(&["PLAIN"], |out, name| out.text(name)),
+            Response::SaslAuthenticate(result) => {
+                out.code(result).why(result).bytes(b"").since(1, |out| out.i64(0))
             }
             Response::Metadata { node, topics } => metadata(out, node, topics),
-            Response::CreateTopics(topics) => {
-                out.unthrottled_since(2).list(topics, |out, (name, outcome)| {
-                    out.text(name).code(outcome).since(1, |out| out.why(outcome))
-                })
-            }
+            Response::CreateTopics(topics) => out.unthrottled_since(2).list(topics, |out, (name, result)| {
+                out.text(name).code(result).since(1, |out| out.why(result))
+            }),
             Response::CreatePartitions(topics) => out
                 .unthrottled_since(0)
-                .list(topics, |out, (name, outcome)| out.text(name).code(outcome).why(outcome)),
+                .list(topics, |out, (name, result)| out.text(name).code(result).why(result)),
             Response::DeleteTopics(topics) => {
-                out.unthrottled_since(1).list(topics, |out, (name, outcome)| out.text(name).code(outcome))
+                out.unthrottled_since(1).list(topics, |out, (name, result)| out.text(name).code(result))
             }
             Response::DescribeConfigs(resources) => out.unthrottled_since(0).list(resources, configs),
             Response::AlterConfigs(resources) => {
-                out.unthrottled_since(0).list(resources, |out, (kind, name, outcome)| {
-                    out.code(outcome).why(outcome).i8(*kind).text(name)
+                out.unthrottled_since(0).list(resources, |out, (kind, name, result)| {
+                    out.code(result).why(result).i8(*kind).text(name)
                 })
             }
             Response::OffsetForLeaderEpoch(topics) => ends_of_epochs(out.unthrottled_since(2), topics),
@@ -205,12 +247,12 @@ impl Response {
                 .since(7, |out| out.i16(0).i32(0))
                 .list(topics, |out, topic| out.topic(topic, fetched)),
             Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, listed),
-            Response::FindCoordinator(found) => coordinator(out.unthrottled_since(1), found),
-            Response::JoinGroup(outcome) => joined(out.unthrottled_since(2), outcome),
+            Response::FindCoordinator(result) => coordinator(out.unthrottled_since(1), result),
+            Response::JoinGroup(result) => joined(out.unthrottled_since(2), result),
             Response::SyncGroup(assignment) => {
                 out.unthrottled_since(1).code(assignment).bytes(assignment.as_deref().unwrap_or_default())
             }
-            Response::Heartbeat(outcome) => out.unthrottled_since(1).code(outcome),
+            Response::Heartbeat(result) => out.unthrottled_since(1).code(result),
             Response::LeaveGroup(members) => left(out.unthrottled_since(1), members),
             Response::OffsetCommit(topics) => out.unthrottled_since(3).topics(topics, Writer::code),
             Response::OffsetFetch { all, offsets } => {
@@ -222,17 +264,17 @@ impl Response {
                 .list(groups.as_deref().unwrap_or_default(), |out, (name, kind)| out.text(name).text(kind)),
             Response::DescribeGroups(groups) => out.unthrottled_since(1).list(groups, described),
             Response::DeleteGroups(groups) => {
-                out.unthrottled_since(0).list(groups, |out, (name, outcome)| out.text(name).code(outcome))
+                out.unthrottled_since(0).list(groups, |out, (name, result)| out.text(name).code(result))
             }
         };
         writer.finish()
     }
 }
 
-fn coordinator<'w>(out: &'w mut Writer, found: &Outcome<Node>) -> &'w mut Writer {
+fn coordinator<'w>(out: &'w mut Writer, result: &Outcome<Node>) -> &'w mut Writer {
     let (id, host, port) =
-        found.as_ref().map_or((NONE, "", NONE), |node| (BROKER, &node.host, node.port.into()));
-    out.code(found).since(1, |out| out.why(found)).i32(id).text(host).i32(port)
+        result.as_ref().map_or((NONE, "", NONE), |node| (BROKER, &node.host, node.port.into()));
+    out.code(result).since(1, |out| out.why(result)).i32(id).text(host).i32(port)
 }
 
 fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Listed>)]) -> &'w mut Writer {
@@ -245,13 +287,12 @@ fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Lis
             .no_tags()
     });
     out.since(2, |out| out.text(CLUSTER)).since(1, |out| out.i32(BROKER));
-    out.list(topics, |out, (name, outcome)| {
-        let Listed { partitions, epoch } =
-            *outcome.as_ref().unwrap_or(&Listed { partitions: 0, epoch: NONE });
-        out.code(outcome).text(name).since(1, |out| out.bool(false));
-        out.list(&(0..partitions).collect::<Vec<_>>(), |out, number| {
-            out.i16(0).i32(*number).i32(BROKER).since(7, |out| out.i32(epoch));
-            // These are the replicas, those that are in step, and those that are offline.
+    out.list(topics, |out, (name, result)| {
+        let Listed { partitions, epoch } = *result.as_ref().unwrap_or(&Listed { partitions: 0, epoch: NONE });
+        out.code(result).text(name).since(1, |out| out.bool(false));
+        out.list(&(0..partitions).collect::<Vec<_>>(), |out, index| {
+            out.i16(0).i32(*index).i32(BROKER).since(7, |out| out.i32(epoch));
+            // The replicas, the in-sync replicas, and the offline replicas.
             out.list(&[BROKER], |out, id| out.i32(*id))
                 .list(&[BROKER], |out, id| out.i32(*id))
                 .since(5, Writer::empty_list)
@@ -259,7 +300,8 @@ fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Lis
         });
         out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
     });
-    // librdkafka takes four times the length of this response for its own structures, which is too little for one replica.
+    // librdkafka allocates four times the response size for its parsed metadata, which is too little when partitions
+    // have only one replica. So pad the response.
     let partitions = |(_, listed): &(String, Outcome<Listed>)| {
         listed.as_ref().map_or(0, |listed| listed.partitions.unsigned_abs() as usize)
     };
@@ -269,91 +311,94 @@ fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Lis
 
 fn configs<'w>(
     out: &'w mut Writer,
-    (kind, name, found): &(i8, String, Outcome<Vec<Config>>),
+    (kind, name, result): &(i8, String, Outcome<Vec<Config>>),
 ) -> &'w mut Writer {
-    /// They say where a value comes from.
+    /// Values of the `config_source` field.
     const OF_TOPIC: i8 = 1;
     const DEFAULT: i8 = 5;
-    out.code(found).why(found).i8(*kind).text(name).list(
-        found.as_deref().unwrap_or_default(),
+    out.code(result).why(result).i8(*kind).text(name).list(
+        result.as_deref().unwrap_or_default(),
         |out, config| {
-            let (is_read_only, is_secret) = (*kind != Resource::TOPIC, false);
+            let is_read_only = *kind != Resource::TOPIC;
+            let is_sensitive = false;
             out.text(config.name).text(&config.value).bool(is_read_only);
             if out.is_before(1) {
                 out.bool(!config.is_own)
             } else {
                 out.i8(if config.is_own { OF_TOPIC } else { DEFAULT })
             };
-            out.bool(is_secret).since(1, Writer::empty_list)
+            out.bool(is_sensitive).since(1, Writer::empty_list)
         },
     )
 }
 
-fn listed<'w>(out: &'w mut Writer, found: &Outcome<(i64, i64, i32)>) -> &'w mut Writer {
-    let (time, offset, epoch) = *found.as_ref().unwrap_or(&(-1, -1, NONE));
-    out.code(found).i64(time).i64(offset).since(4, |out| out.i32(epoch))
+fn listed<'w>(out: &'w mut Writer, result: &Outcome<ListedOffset>) -> &'w mut Writer {
+    let ListedOffset { timestamp, offset, leader_epoch } = *result.as_ref().unwrap_or(&ListedOffset::NONE);
+    out.code(result).i64(timestamp).i64(offset).since(4, |out| out.i32(leader_epoch))
 }
 
-fn committed<'w>(out: &'w mut Writer, found: &Outcome<(i64, String)>) -> &'w mut Writer {
-    let (offset, text) = found.as_ref().map_or((-1, ""), |(offset, text)| (*offset, text));
-    // A committed offset goes back with its log, so a client need not check it against an epoch.
-    out.i64(offset).since(5, |out| out.i32(NONE)).text(text).code(found)
+fn committed<'w>(out: &'w mut Writer, result: &Outcome<CommittedOffset>) -> &'w mut Writer {
+    let none = CommittedOffset { offset: -1, metadata: String::new() };
+    let CommittedOffset { offset, metadata } = result.as_ref().unwrap_or(&none);
+    // Committed offsets are rolled back together with their log, so clients need no leader epoch to validate them.
+    out.i64(*offset).since(5, |out| out.i32(NONE)).text(metadata).code(result)
 }
 
-/// Only here, the code of a partition comes before its number.
-fn ends_of_epochs<'w>(out: &'w mut Writer, topics: &Topics<Outcome<(i32, i64)>>) -> &'w mut Writer {
-    out.list(topics, |out, (name, parts)| {
-        out.text(name).list(parts, |out, (number, found)| {
-            let (epoch, end) = *found.as_ref().unwrap_or(&(NONE, -1));
-            out.code(found).i32(*number).since(1, |out| out.i32(epoch)).i64(end)
+/// Unlike other responses, `OffsetForLeaderEpoch` puts the error code before the partition index.
+fn ends_of_epochs<'w>(out: &'w mut Writer, topics: &Topics<Outcome<EpochEndOffset>>) -> &'w mut Writer {
+    out.list(topics, |out, (name, partitions)| {
+        out.text(name).list(partitions, |out, (index, result)| {
+            let EpochEndOffset { leader_epoch, end_offset } =
+                *result.as_ref().unwrap_or(&EpochEndOffset::NONE);
+            out.code(result).i32(*index).since(1, |out| out.i32(leader_epoch)).i64(end_offset)
         })
     })
 }
 
-fn produced<'w>(out: &'w mut Writer, first: &Outcome<i64>) -> &'w mut Writer {
-    // Records keep the times that their producer has given them, and the first offset of the log is not reported.
-    out.code(first)
-        .i64(*first.as_ref().unwrap_or(&-1))
+fn produced<'w>(out: &'w mut Writer, base_offset: &Outcome<i64>) -> &'w mut Writer {
+    // `log_append_time_ms` is -1, because records keep the producer's timestamps. `log_start_offset` is not reported.
+    out.code(base_offset)
+        .i64(*base_offset.as_ref().unwrap_or(&-1))
         .since(2, |out| out.i64(-1))
         .since(5, |out| out.i64(-1));
-    out.since(8, |out| out.empty_list().why(first))
+    out.since(8, |out| out.empty_list().why(base_offset))
 }
 
-fn fetched<'w>(out: &'w mut Writer, found: &Outcome<Fetched>) -> &'w mut Writer {
-    let (start, end, records) =
-        found.as_ref().map_or((-1, -1, &[][..]), |found| (found.start, found.end, &found.records));
-    // Without transactions, all records are stable, and none is aborted.
-    out.code(found)
-        .i64(end)
-        .i64(end)
-        .since(5, |out| out.i64(start))
+fn fetched<'w>(out: &'w mut Writer, result: &Outcome<Fetched>) -> &'w mut Writer {
+    let none = Fetched { start: -1, end: -1, records: Vec::new() };
+    let partition = result.as_ref().unwrap_or(&none);
+    // Without transactions, the last stable offset equals the high watermark, and there are no aborted transactions.
+    out.code(result)
+        .i64(partition.end)
+        .i64(partition.end)
+        .since(5, |out| out.i64(partition.start))
         .empty_list()
         .since(11, |out| out.i32(NONE))
-        .bytes(records)
+        .bytes(&partition.records)
 }
 
-fn joined<'w>(out: &'w mut Writer, outcome: &Outcome<Joined>) -> &'w mut Writer {
+fn joined<'w>(out: &'w mut Writer, result: &Outcome<Joined>) -> &'w mut Writer {
     let none = Joined { generation: NONE, ..Joined::default() };
-    let Joined { generation, protocol, leader, member, members } = outcome.as_ref().unwrap_or(&none);
-    out.code(outcome).i32(*generation).text(protocol).text(leader).text(member);
-    out.list(members, |out, (id, instance, wishes)| {
-        out.text(id).since(5, |out| out.nullable_text(instance.as_deref())).bytes(wishes)
+    let Joined { generation, protocol, leader, member, members } = result.as_ref().unwrap_or(&none);
+    out.code(result).i32(*generation).text(protocol).text(leader).text(member);
+    out.list(members, |out, JoinGroupMember { id, instance_id, metadata }| {
+        out.text(id).since(5, |out| out.nullable_text(instance_id.as_deref())).bytes(metadata)
     })
 }
 
 fn left<'w>(out: &'w mut Writer, members: &[(String, Option<String>, Outcome<()>)]) -> &'w mut Writer {
     match members {
-        [(.., outcome)] if out.is_before(3) => out.code(outcome),
-        _ => out.i16(0).list(members, |out, (id, instance, outcome)| {
-            out.text(id).nullable_text(instance.as_deref()).code(outcome)
+        [(.., result)] if out.is_before(3) => out.code(result),
+        _ => out.i16(0).list(members, |out, (id, instance, result)| {
+            out.text(id).nullable_text(instance.as_deref()).code(result)
         }),
     }
 }
 
-fn described<'w>(out: &'w mut Writer, (name, outcome): &(String, Outcome<Described>)) -> &'w mut Writer {
+fn described<'w>(out: &'w mut Writer, (name, result): &(String, Outcome<Described>)) -> &'w mut Writer {
     let none = Described::default();
-    let Described { state, kind, protocol, members } = outcome.as_ref().unwrap_or(&none);
-    out.code(outcome).text(name).text(state).text(kind).text(protocol).list(members, |out, member| {
+    let Described { state, kind, protocol, members } = result.as_ref().unwrap_or(&none);
+    out.code(result).text(name).text(state).text(kind).text(protocol).list(members, |out, member| {
         out.text(&member.id).since(4, |out| out.nullable_text(member.instance.as_deref()));
         out.text(&member.client).text(&member.host).bytes(&member.metadata).bytes(&member.assignment)
     });

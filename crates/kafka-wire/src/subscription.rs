@@ -1,4 +1,4 @@
-//! Reads what a consumer says of itself when it joins its group.
+//! Parses the subscription that a consumer sends in its `JoinGroup` metadata.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use crate::read::Reader;
 
-/// The kind of a group whose members are consumers.
+/// The protocol type of consumer groups.
 pub const CONSUMER: &str = "consumer";
 
-/// Returns the topics in a consumer's wishes. All versions begin with them.
-pub fn subscribed_topics(wishes: &Bytes) -> Option<BTreeSet<String>> {
-    let mut from = Reader::new(wishes.clone(), 0);
-    let _version = from.i16().ok()?;
-    Some(from.list(Reader::text).ok()?.into_iter().collect())
+/// Returns the topics of a consumer's subscription, or `None` if it is malformed. All versions of the format start with
+/// the topics.
+pub fn subscribed_topics(metadata: &Bytes) -> Option<BTreeSet<String>> {
+    let mut reader = Reader::new(metadata.clone(), 0);
+    let _version = reader.i16().ok()?;
+    Some(reader.list(Reader::text).ok()?.into_iter().collect())
 }

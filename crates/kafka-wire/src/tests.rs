@@ -22,9 +22,8 @@ fn written(records: &[Owned]) -> Vec<u8> {
 }
 
 fn read(batch: Vec<u8>, bytes_max: usize) -> Outcome<Option<Vec<Owned>>> {
-    let (Some(records), mut all) = (Batch::read(&batch.into())?.unpack(bytes_max)?, Vec::new()) else {
-        return Ok(None);
-    };
+    let Some(records) = Batch::read(&batch.into())?.unpack(bytes_max)? else { return Ok(None) };
+    let mut all = Vec::new();
     let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
     records.each(|record| {
         let headers = record.headers.iter().map(|(name, value)| (name.to_vec(), owned(*value))).collect();
@@ -34,21 +33,22 @@ fn read(batch: Vec<u8>, bytes_max: usize) -> Outcome<Option<Vec<Owned>>> {
     Ok(Some(all))
 }
 
-/// Returns the batch with other attributes and other bytes for its records, and with the right length and checksum.
+/// Replaces a batch's attributes and record bytes, and fixes up its length and CRC.
 fn repacked(batch: &[u8], attributes: u8, records: &[u8]) -> Vec<u8> {
     let mut batch = [&batch[..61], records].concat();
     batch[22] = attributes;
-    let (len, sum) =
-        (u32::try_from(batch.len() - 12).unwrap(), checksum(CrcAlgorithm::Crc32Iscsi, &batch[21..]));
+    let len = u32::try_from(batch.len() - 12).unwrap();
+    let crc = checksum(CrcAlgorithm::Crc32Iscsi, &batch[21..]);
     batch[8..12].copy_from_slice(&len.to_be_bytes());
-    batch[17..21].copy_from_slice(&sum.to_be_bytes()[4..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes()[4..]);
     batch
 }
 
 fn packings(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
-    gzip.write_all(plain).and_then(|()| lz4.write_all(plain)).unwrap();
+    gzip.write_all(plain).unwrap();
+    lz4.write_all(plain).unwrap();
     let block = |bytes| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
     let blocks = plain
         .chunks(1000)
@@ -63,14 +63,17 @@ fn packings(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
 fn each_codec_unpacks_up_to_the_bound_and_not_a_byte_more() {
     let records = vec![(5, None, Some(vec![b'x'; 5000]), Vec::new()); 3];
     let batch = written(&records);
-    for (codec, packed) in packings(&batch[61..]) {
+    for (codec, compressed) in packings(&batch[61..]) {
         assert_eq!(
-            read(repacked(&batch, codec, &packed), batch.len() - 61),
+            read(repacked(&batch, codec, &compressed), batch.len() - 61),
             Ok(Some(records.clone())),
             "{codec}"
         );
-        assert_eq!(read(repacked(&batch, codec, &packed), batch.len() - 62), Ok(None), "{codec}");
-        assert!(read(repacked(&batch, codec, &packed[..packed.len() / 2]), 1 << 20).is_err(), "{codec}");
+        assert_eq!(read(repacked(&batch, codec, &compressed), batch.len() - 62), Ok(None), "{codec}");
+        assert!(
+            read(repacked(&batch, codec, &compressed[..compressed.len() / 2]), 1 << 20).is_err(),
+            "{codec}"
+        );
     }
 }
 
@@ -82,7 +85,8 @@ fn a_batch_that_is_not_what_it_says_is_refused() {
     assert_eq!(code(changed(16, 1)), Code::UnsupportedForMessageFormat);
     assert_eq!(code(changed(66, b'x')), Code::CorruptMessage);
     assert_eq!(code(repacked(&batch, 5, &batch[61..])), Code::UnsupportedCompressionType);
-    let (two, many) = (batch[61..].repeat(2), changed(57, 0x7f));
+    let two = batch[61..].repeat(2);
+    let many = changed(57, 0x7f);
     for wrong in [
         batch.repeat(2),
         repacked(&batch, 0x10, &batch[61..]),
@@ -95,7 +99,8 @@ fn a_batch_that_is_not_what_it_says_is_refused() {
 
 #[test]
 fn a_batch_takes_no_record_beyond_its_bound() {
-    let (mut writer, record) = (BatchWriter::default(), Record { value: Some(b"abc"), ..Record::default() });
+    let mut writer = BatchWriter::default();
+    let record = Record { value: Some(b"abc"), ..Record::default() };
     assert!(!writer.push(0, &record, 70) && writer.is_empty());
     assert!(writer.push(0, &record, 71) && !writer.push(1, &record, 80));
     assert_eq!(writer.finish().len(), 71);
@@ -103,8 +108,8 @@ fn a_batch_takes_no_record_beyond_its_bound() {
 
 #[test]
 fn a_count_from_the_wire_reserves_nothing() {
-    let refusal = Request::read(Api::Metadata, 1, Bytes::from_static(b"\x7f\xff\xff\xff")).unwrap_err();
-    assert!(refusal.why.contains("at most 20000 items"), "{refusal}");
+    let error = Request::read(Api::Metadata, 1, Bytes::from_static(b"\x7f\xff\xff\xff")).unwrap_err();
+    assert!(error.why.contains("at most 20000 items"), "{error}");
 }
 
 #[test]
@@ -131,14 +136,14 @@ fn each_version_of_a_fetch_gives_its_topics_and_no_shorter_request_is_read() {
         else {
             unreachable!("version {version} is offered");
         };
-        let wanted = Wanted { offset: 7, bytes_max: 256, epoch: (version >= 9).then_some(3) };
+        let expected = Wanted { offset: 7, bytes_max: 256, epoch: (version >= 9).then_some(3) };
         let read: Vec<_> = topics.iter().map(|topic| (topic.topic(), topic.to_keep().partitions())).collect();
-        assert_eq!(read, [("é", vec![(5, wanted), (0, wanted)]), ("b", Vec::new())]);
+        assert_eq!(read, [("é", vec![(5, expected), (0, expected)]), ("b", Vec::new())]);
         assert!((0..body.len()).all(|len| Request::read(Api::Fetch, version, body.slice(..len)).is_err()));
     }
 }
 
-/// Returns bytes that are mostly small, so that they often pass for lengths.
+/// Generates mostly small bytes, so that they often form plausible lengths.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![6 => Just(0), 3 => 0..4_u8, 1 => any::<u8>()], 0..120)
 }
@@ -155,13 +160,13 @@ proptest! {
 
     #[test]
     fn any_request_is_read_or_refused_as_invalid(body in noise()) {
-        for (api, lowest, highest) in OFFERED {
-            for version in lowest..=highest {
+        for (api, min, max) in OFFERED {
+            for version in min..=max {
                 let read = Request::read(api, version, body.clone().into());
-                if let Ok(Request::Fetch(fetching)) = &read {
-                    prop_assert!(fetching.topics.iter().all(|topic| topic.partitions().len() < body.len()));
+                if let Ok(Request::Fetch(request)) = &read {
+                    prop_assert!(request.topics.iter().all(|topic| topic.partitions().len() < body.len()));
                 }
-                let code = read.err().map(|refusal| refusal.code);
+                let code = read.err().map(|error| error.code);
                 prop_assert!(matches!(code, None | Some(Code::InvalidRequest)));
             }
         }
@@ -169,7 +174,7 @@ proptest! {
 
     #[test]
     fn any_records_are_read_or_refused_as_invalid(records in noise(), codec in 0..5_u8) {
-        let code = read(repacked(&written(&[Owned::default()]), codec, &records), 1000).err().map(|refusal| refusal.code);
+        let code = read(repacked(&written(&[Owned::default()]), codec, &records), 1000).err().map(|error| error.code);
         prop_assert!(matches!(code, None | Some(Code::InvalidRecord)));
     }
 }

@@ -1,12 +1,12 @@
-//! `Writer`: adds the protocol's numbers, texts and lists to a response.
+//! `Writer`: encodes the protocol's integers, strings and arrays into a response.
 
 use crate::{Outcome, Topics};
 
-/// Each method returns the writer, so that the fields of a response can be read in their order.
+/// A response encoder. Its methods chain, so that the code lists the fields in wire order.
 pub(crate) struct Writer {
     bytes: Vec<u8>,
     version: i16,
-    /// Whether texts and lists have lengths of variable size, and structures end with tagged fields.
+    /// Whether this is a flexible version: strings and arrays have varint lengths, and structs end with tagged fields.
     is_flexible: bool,
 }
 
@@ -15,10 +15,10 @@ fn length(len: usize) -> i32 {
 }
 
 impl Writer {
-    /// Begins a response, with room for its length.
-    pub(crate) fn new(correlation: i32, version: i16) -> Writer {
+    /// Starts a response with a placeholder for the length prefix.
+    pub(crate) fn new(correlation_id: i32, version: i16) -> Writer {
         let mut writer = Writer { bytes: Vec::new(), version, is_flexible: false };
-        writer.i32(0).i32(correlation);
+        writer.i32(0).i32(correlation_id);
         writer
     }
 
@@ -33,18 +33,19 @@ impl Writer {
         self
     }
 
-    /// Writes the rest as a version with tagged fields, of which the header has some too.
+    /// Switches to the flexible encoding, and writes the empty tagged fields of the response header.
     pub(crate) fn become_flexible(&mut self) -> &mut Writer {
         self.is_flexible = true;
         self.no_tags()
     }
 
-    /// Ends a structure.
+    /// Ends a struct with an empty set of tagged fields, in flexible versions.
     pub(crate) fn no_tags(&mut self) -> &mut Writer {
         if self.is_flexible { self.put(&[0]) } else { self }
     }
 
-    /// Ends a structure with a tagged field of so many zeros, which no client knows.
+    /// Ends a struct with `len` bytes of padding in a tagged field that clients ignore. Does nothing in non-flexible
+    /// versions.
     pub(crate) fn padded(&mut self, len: usize) -> &mut Writer {
         const UNKNOWN_TAG: usize = 10_000;
         if self.is_flexible {
@@ -70,8 +71,8 @@ impl Writer {
         self.put(&number.to_be_bytes())
     }
 
-    pub(crate) fn bool(&mut self, is_true: bool) -> &mut Writer {
-        self.i8(is_true.into())
+    pub(crate) fn bool(&mut self, value: bool) -> &mut Writer {
+        self.i8(value.into())
     }
 
     pub(crate) fn i16(&mut self, number: i16) -> &mut Writer {
@@ -90,15 +91,16 @@ impl Writer {
         self.i32(length(bytes.len())).put(bytes)
     }
 
-    /// A text that is too long for the protocol is cut. Only a message that quotes a request can be that long.
+    /// Writes a string, truncated to the protocol's maximum length. Only an error message that quotes the request can
+    /// be that long.
     pub(crate) fn text(&mut self, text: &str) -> &mut Writer {
         let text = text.get(..text.floor_char_boundary(i16::MAX.unsigned_abs().into())).unwrap_or_default();
         if self.is_flexible {
-            self.varint(text.len() + 1)
+            self.varint(text.len() + 1);
         } else {
-            self.i16(i16::try_from(text.len()).unwrap_or(0))
+            self.i16(i16::try_from(text.len()).unwrap_or(0));
         }
-        .put(text.as_bytes())
+        self.put(text.as_bytes())
     }
 
     pub(crate) fn nullable_text(&mut self, text: Option<&str>) -> &mut Writer {
@@ -109,17 +111,17 @@ impl Writer {
         }
     }
 
-    /// Writes the error code of an outcome, which is 0 for a success.
-    pub(crate) fn code<T>(&mut self, outcome: &Outcome<T>) -> &mut Writer {
-        self.i16(outcome.as_ref().map_or_else(|refusal| refusal.code as i16, |_| 0))
+    /// Writes the error code of a result, or 0 on success.
+    pub(crate) fn code<T>(&mut self, result: &Outcome<T>) -> &mut Writer {
+        self.i16(result.as_ref().map_or_else(|error| error.code as i16, |_| 0))
     }
 
-    /// Writes the message of an outcome, which is null for a success.
-    pub(crate) fn why<T>(&mut self, outcome: &Outcome<T>) -> &mut Writer {
-        self.nullable_text(outcome.as_ref().err().map(|refusal| refusal.why.as_str()))
+    /// Writes the error message of a result, or null on success.
+    pub(crate) fn why<T>(&mut self, result: &Outcome<T>) -> &mut Writer {
+        self.nullable_text(result.as_ref().err().map(|error| error.why.as_str()))
     }
 
-    /// Writes fields that responses have from this version on.
+    /// Writes fields that were added in `version`. Does nothing for older versions.
     pub(crate) fn since(
         &mut self,
         version: i16,
@@ -128,7 +130,7 @@ impl Writer {
         if self.version >= version { write(self) } else { self }
     }
 
-    /// Says that the client need not slow down, if the response has that field.
+    /// Writes a `throttle_time_ms` of 0, for responses that have had this field since `version`.
     pub(crate) fn unthrottled_since(&mut self, version: i16) -> &mut Writer {
         self.since(version, |out| out.i32(0))
     }
@@ -149,7 +151,7 @@ impl Writer {
         self.count(0)
     }
 
-    /// Writes topics with their partitions. `fields` writes what follows the number of a partition.
+    /// Writes an array of topics with their partitions. `fields` writes the fields after each partition index.
     pub(crate) fn topics<T>(
         &mut self,
         topics: &Topics<T>,
@@ -160,9 +162,9 @@ impl Writer {
 
     pub(crate) fn topic<T>(
         &mut self,
-        (name, parts): &(String, Vec<(i32, T)>),
+        (name, partitions): &(String, Vec<(i32, T)>),
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.text(name).list(parts, |out, (number, part)| fields(out.i32(*number), part))
+        self.text(name).list(partitions, |out, (index, partition)| fields(out.i32(*index), partition))
     }
 }

@@ -1,4 +1,4 @@
-//! The bodies of answers.
+//! Encodes the bodies of OTLP responses.
 
 use prost::Message;
 use serde_json::json;
@@ -6,13 +6,14 @@ use serde_json::json;
 use crate::encoding::Encoding;
 use crate::signal::Signal;
 
-/// The items of a request that were not stored, although others were. A client does not send them again.
+/// OTLP's partial success: some items of a request were rejected, while the others were stored. Clients do not retry
+/// them.
 #[derive(Clone, PartialEq, Message)]
 pub struct Rejected {
-    /// How many there are.
+    /// The number of rejected items.
     #[prost(uint64, tag = "1")]
     pub count: u64,
-    /// What is wrong with the first.
+    /// The error message for the first rejected item.
     #[prost(string, tag = "2")]
     pub why: String,
 }
@@ -31,7 +32,7 @@ struct Status {
     message: String,
 }
 
-/// Returns the answer to a request whose rows are stored.
+/// Encodes the response to a request whose rows were stored.
 pub fn success(signal: Signal, encoding: Encoding, rejected: Option<Rejected>) -> Vec<u8> {
     match (encoding, rejected) {
         (Encoding::Protobuf, partial_success) => Response { partial_success }.encode_to_vec(),
@@ -45,7 +46,7 @@ pub fn success(signal: Signal, encoding: Encoding, rejected: Option<Rejected>) -
     }
 }
 
-/// Returns the answer to a request that is refused with this status of HTTP.
+/// Encodes the error response for an HTTP status, as a `google.rpc.Status`.
 pub fn failure(encoding: Encoding, status: u16, message: &str) -> Vec<u8> {
     let code = crate::grpc::code_of(status).into();
     match encoding {

@@ -109,7 +109,7 @@ struct KeyValues {
     values: Vec<KeyValue>,
 }
 
-/// A value as JSON has it.
+/// The JSON form of `AnyValue`, with one optional field per variant.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", expecting = "an object")]
 #[expect(clippy::struct_field_names, reason = "these are the keys of the protocol")]
@@ -131,25 +131,26 @@ struct Spelt {
 }
 
 impl From<Spelt> for AnyValue {
-    fn from(spelt: Spelt) -> AnyValue {
-        let all = [
-            spelt.string_value.map(|text| Value::Text(text.0)),
-            spelt.bool_value.map(Value::Bool),
-            spelt.int_value.map(|number| number.0.map_or_else(Value::Double, Value::Int)),
-            spelt.double_value.map(|number| Value::Double(number.0)),
-            spelt.array_value.map(Value::Array),
-            spelt.kvlist_value.map(Value::Map),
-            spelt.bytes_value.map(|bytes| Value::Bytes(bytes.0)),
+    fn from(json: Spelt) -> AnyValue {
+        let variants = [
+            json.string_value.map(|text| Value::Text(text.0)),
+            json.bool_value.map(Value::Bool),
+            json.int_value.map(|number| number.0.map_or_else(Value::Double, Value::Int)),
+            json.double_value.map(|number| Value::Double(number.0)),
+            json.array_value.map(Value::Array),
+            json.kvlist_value.map(Value::Map),
+            json.bytes_value.map(|bytes| Value::Bytes(bytes.0)),
         ];
-        AnyValue { value: all.into_iter().flatten().next() }
+        AnyValue { value: variants.into_iter().flatten().next() }
     }
 }
 
 impl Resource {
-    /// Writes the column that people filter by, which stands near the beginning of a row.
+    /// Writes the `service_name` column. It is the usual filter, so it comes near the start of the row.
     pub(crate) fn write_service(&self, row: &mut Object<'_>) {
-        let named = self.attributes.iter().rfind(|pair| pair.key == "service.name");
-        if let Some(AnyValue { value: Some(Value::Text(name)) }) = named.and_then(|pair| pair.value.as_ref())
+        let service = self.attributes.iter().rfind(|pair| pair.key == "service.name");
+        if let Some(AnyValue { value: Some(Value::Text(name)) }) =
+            service.and_then(|pair| pair.value.as_ref())
         {
             row.text("service_name", name);
         }
@@ -177,15 +178,16 @@ impl Scope {
 }
 
 impl Object<'_> {
-    pub(crate) fn attributes(&mut self, key: &str, all: &[KeyValue]) {
-        if !all.is_empty() {
-            self.entry(key, |out| write_map(out, all));
+    pub(crate) fn attributes(&mut self, key: &str, attributes: &[KeyValue]) {
+        if !attributes.is_empty() {
+            self.entry(key, |out| write_map(out, attributes));
         }
     }
 }
 
 impl AnyValue {
-    /// Writes it as the body of a log record. That is a column of text, so another column says what else it is.
+    /// Writes the value as a log record's body. `body` is a string column, so `body_type` records the original type of
+    /// other values.
     pub(crate) fn write_as_body(&self, row: &mut Object<'_>) {
         let kind = match &self.value {
             None => return,
@@ -211,7 +213,7 @@ impl AnyValue {
         match &self.value {
             None => out.extend_from_slice(b"null"),
             Some(Value::Text(text)) => push_text(out, text),
-            Some(Value::Bool(is_true)) => plain(out, is_true),
+            Some(Value::Bool(value)) => plain(out, value),
             Some(Value::Int(number)) => plain(out, number),
             Some(Value::Double(number)) if number.is_finite() => plain(out, number),
             Some(Value::Double(number)) => {
@@ -226,19 +228,21 @@ impl AnyValue {
     }
 }
 
-/// Turns the escapes of lone surrogates back into bytes, so that they count as bad characters of the text that has this JSON.
+/// Replaces the JSON escapes of lone surrogates by their raw bytes. When this JSON is then embedded in a string, they
+/// count as invalid characters of that string.
 fn with_bare_halves(json: &[u8]) -> Vec<u8> {
-    let (mut out, mut rest) = (Vec::with_capacity(json.len()), json);
+    let mut out = Vec::with_capacity(json.len());
+    let mut rest = json;
     loop {
-        let half = rest
+        let surrogate = rest
             .strip_prefix(br"\ud")
             .and_then(|digits| u16::from_str_radix(str::from_utf8(digits.get(..3)?).ok()?, 16).ok());
-        let len = match half {
-            Some(half) => {
+        let len = match surrogate {
+            Some(surrogate) => {
                 out.extend([
                     0xed,
-                    0x80 | (half >> 6).to_le_bytes()[0],
-                    0x80 | (half & 0x3f).to_le_bytes()[0],
+                    0x80 | (surrogate >> 6).to_le_bytes()[0],
+                    0x80 | (surrogate & 0x3f).to_le_bytes()[0],
                 ]);
                 rest = rest.get(6..).unwrap_or_default();
                 continue;
@@ -246,14 +250,14 @@ fn with_bare_halves(json: &[u8]) -> Vec<u8> {
             None if rest.starts_with(b"\\") => 2,
             None => 1,
         };
-        let Some(plain) = rest.split_off(..len) else { return out };
-        out.extend_from_slice(plain);
+        let Some(verbatim) = rest.split_off(..len) else { return out };
+        out.extend_from_slice(verbatim);
     }
 }
 
-fn write_map(out: &mut Vec<u8>, all: &[KeyValue]) {
+fn write_map(out: &mut Vec<u8>, attributes: &[KeyValue]) {
     out.push(b'{');
-    for KeyValue { key, value } in all {
+    for KeyValue { key, value } in attributes {
         push_text(out, key);
         out.push(b':');
         value.as_ref().unwrap_or(&AnyValue::default()).write(out);

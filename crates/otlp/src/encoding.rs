@@ -1,4 +1,5 @@
-//! `Encoding`: protobuf or JSON. Both are read one message at a time, because a decoded message may take eighty times its bytes.
+//! `Encoding`: protobuf or JSON. Requests are decoded one nested message at a time, because a decoded message can take
+//! 80 times its encoded size.
 
 use intake::{Error, parts};
 use prost::Message;
@@ -7,32 +8,46 @@ use serde::de::DeserializeOwned;
 
 use crate::protobuf;
 
-/// How a request and its answer are written.
+/// The encoding of a request and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// The binary form.
+    /// Binary protobuf.
     Protobuf,
-    /// The form with keys in lower camel case, and ids as hexadecimal digits.
+    /// OTLP/JSON, with lower camel case keys and hexadecimal ids.
     Json,
 }
 
-/// A field with messages: its number, and its key in JSON.
+/// Identifies a field that contains nested messages, in both encodings.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Field(pub(crate) u64, pub(crate) &'static str);
+pub(crate) struct Field {
+    number: u64,
+    pub(crate) json_key: &'static str,
+}
 
 impl Field {
-    /// Returns whether an entry has its key, in lower camel case or with underscores.
+    pub(crate) const fn new(number: u64, json_key: &'static str) -> Field {
+        Field { number, json_key }
+    }
+
+    /// Returns whether a JSON entry has this field's key, in lower camel case or in snake case.
     pub(crate) fn is(self, entry: &parts::Entry<'_>) -> bool {
-        let snake = |letter: char| {
-            letter.is_ascii_uppercase().then_some('_').into_iter().chain([letter.to_ascii_lowercase()])
-        };
-        entry.is(self.1)
-            || (entry.key.contains(&b'_') && entry.is(&self.1.chars().flat_map(snake).collect::<String>()))
+        entry.is(self.json_key) || (entry.key.contains(&b'_') && entry.is(&self.snake_case_key()))
+    }
+
+    fn snake_case_key(self) -> String {
+        let mut key = String::new();
+        for letter in self.json_key.chars() {
+            if letter.is_ascii_uppercase() {
+                key.push('_');
+            }
+            key.push(letter.to_ascii_lowercase());
+        }
+        key
     }
 }
 
 impl Encoding {
-    /// Reads the value of `Content-Type`.
+    /// Parses a `Content-Type` header.
     ///
     /// # Errors
     /// [`Error::Unsupported`].
@@ -46,7 +61,7 @@ impl Encoding {
         }
     }
 
-    /// Returns its media type.
+    /// Returns the media type for the `Content-Type` header.
     pub fn media_type(self) -> &'static str {
         match self {
             Encoding::Protobuf => "application/x-protobuf",
@@ -54,20 +69,21 @@ impl Encoding {
         }
     }
 
-    /// Calls a function with the bytes of each message in some fields, and with the place of its field among them.
+    /// Calls `visit` for each nested message in the given fields, with the field's index in `fields` and the encoded
+    /// message.
     pub(crate) fn each(
         self,
         message: &Bytes,
         fields: &[Field],
-        mut take: impl FnMut(usize, Bytes) -> Result<(), Error>,
+        mut visit: impl FnMut(usize, Bytes) -> Result<(), Error>,
     ) -> Result<(), Error> {
         if self == Encoding::Protobuf {
             let mut rest = &message[..];
             while !rest.is_empty() {
-                let broken = || Error::Broken("the protobuf is broken, or no request of OTLP".to_owned());
-                let (number, content) = protobuf::next(&mut rest).ok_or_else(broken)?;
-                if let Some(place) = fields.iter().position(|field| field.0 == number) {
-                    take(place, message.slice_ref(content.ok_or_else(broken)?))?;
+                let malformed = || Error::Broken("the protobuf is broken, or no request of OTLP".to_owned());
+                let (number, content) = protobuf::next(&mut rest).ok_or_else(malformed)?;
+                if let Some(index) = fields.iter().position(|field| field.number == number) {
+                    visit(index, message.slice_ref(content.ok_or_else(malformed)?))?;
                 }
             }
             return Ok(());
@@ -78,16 +94,17 @@ impl Encoding {
         for entry in parts::entries(message) {
             match (fields.iter().position(|field| field.is(&entry)), entry.value) {
                 (None, _) | (_, b"null") => {}
-                (Some(place), [b'[', ..]) => {
-                    parts::elements(entry.value).try_for_each(|one| take(place, message.slice_ref(one)))?;
+                (Some(index), [b'[', ..]) => {
+                    parts::elements(entry.value)
+                        .try_for_each(|nested| visit(index, message.slice_ref(nested)))?;
                 }
-                (Some(place), one) => take(place, message.slice_ref(one))?,
+                (Some(index), nested) => visit(index, message.slice_ref(nested))?,
             }
         }
         Ok(())
     }
 
-    /// Decodes the fields that a type declares.
+    /// Decodes the fields that `T` declares, and skips all others.
     pub(crate) fn decode<T: Message + Default + DeserializeOwned>(self, message: Bytes) -> Result<T, String> {
         match self {
             Encoding::Protobuf => T::decode(message).map_err(|error| error.to_string()),
@@ -95,7 +112,7 @@ impl Encoding {
         }
     }
 
-    /// Returns how many messages there are within one at the most. It stops counting soon after `count_max`.
+    /// Returns an upper bound on the number of nested messages. Counting may stop early once it exceeds `count_max`.
     pub(crate) fn count(self, message: &[u8], count_max: usize) -> usize {
         match self {
             Encoding::Protobuf => protobuf::count(message, count_max),

@@ -1,9 +1,9 @@
-//! What gRPC puts around a message: five bytes before it, and a code of its own.
+//! gRPC message framing (a five-byte prefix) and status codes.
 
 use intake::Error;
 use prost::bytes::Bytes;
 
-/// Returns the one message of a request, and whether it is compressed.
+/// Returns the single message of a request body, and whether it is compressed.
 ///
 /// # Errors
 /// [`Error::Broken`] unless the body is exactly one message.
@@ -18,12 +18,12 @@ pub fn unframe(body: &Bytes) -> Result<(Bytes, bool), Error> {
     }
 }
 
-/// Returns the body of an answer.
+/// Frames an uncompressed message as a response body.
 pub fn frame(message: &[u8]) -> Vec<u8> {
     [&[0][..], &u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes(), message].concat()
 }
 
-/// Returns the code for a status of HTTP. Exporters send a request again after 14, and after none of the others.
+/// Maps an HTTP status to a gRPC status code. Of these codes, exporters retry only 14 (`UNAVAILABLE`).
 pub fn code_of(status: u16) -> u8 {
     match status {
         401 => 16,

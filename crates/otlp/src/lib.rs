@@ -1,4 +1,4 @@
-//! Turns the requests of OpenTelemetry's protocol into rows of JSON, one for each log record, span or data point. Pure.
+//! Converts OTLP export requests to JSON rows, one per log record, span or data point. The crate is pure.
 //!
 //! ```
 //! use otlp::{Encoding, Signal};
@@ -33,15 +33,16 @@ use prost::bytes::Bytes;
 
 use crate::request::Request;
 
-/// Returns the rows of a request. They take at most `bytes_max`, together with all else that is in memory meanwhile.
+/// Converts an export request to rows. The rows and all temporary allocations together stay within `bytes_max`.
 ///
 /// # Errors
-/// [`Error::Broken`] if the request, or each of its items, cannot be read; [`Error::TooLarge`] beyond `bytes_max`.
+/// [`Error::Broken`] if the request is malformed or all of its items are rejected, and [`Error::TooLarge`] if
+/// `bytes_max` is exceeded.
 pub fn decode(signal: Signal, encoding: Encoding, body: &Bytes, bytes_max: usize) -> Result<Rows, Error> {
     let add = match signal {
         Signal::Logs => logs::add,
         Signal::Traces => traces::add,
-        Signal::Metrics => |request: &mut Request, metric: Bytes| metrics::add(request, &metric),
+        Signal::Metrics => |decoder: &mut Request, metric: Bytes| metrics::add(decoder, &metric),
     };
-    Request::read((signal, encoding), body, bytes_max, add)
+    Request::read(signal, encoding, body, bytes_max, add)
 }

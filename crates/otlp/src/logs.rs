@@ -1,4 +1,4 @@
-//! Log records, and their rows.
+//! Converts log records to rows.
 
 use intake::Error;
 use prost::Message;
@@ -75,16 +75,16 @@ struct LogRecord {
     event_name: Bytes,
 }
 
-fn severity<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
-    json::choice(from, &SEVERITIES)
+fn severity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+    json::choice(deserializer, &SEVERITIES)
 }
 
-pub(crate) fn add(request: &mut Request, record: Bytes) -> Result<(), Error> {
-    request.add(request.decode(record)?, LogRecord::time, LogRecord::write)
+pub(crate) fn add(decoder: &mut Request, record: Bytes) -> Result<(), Error> {
+    decoder.add(decoder.decode(record)?, LogRecord::time, LogRecord::write)
 }
 
 impl LogRecord {
-    /// The protocol recommends this choice for a table with one time.
+    /// Returns the event time, or else the observed time, as OTLP recommends for formats with a single timestamp.
     fn time(&self) -> u64 {
         if self.time_unix_nano > 0 { self.time_unix_nano } else { self.observed_time_unix_nano }
     }
@@ -93,7 +93,9 @@ impl LogRecord {
         row.text("severity_text", &self.severity_text);
         row.whole("severity_number", self.severity_number);
         row.text("event_name", &self.event_name);
-        self.body.iter().for_each(|body| body.write_as_body(row));
+        if let Some(body) = &self.body {
+            body.write_as_body(row);
+        }
         row.id("trace_id", &self.trace_id);
         row.id("span_id", &self.span_id);
         row.attributes("attributes", &self.attributes);

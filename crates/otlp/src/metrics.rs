@@ -1,4 +1,4 @@
-//! Metrics, and a row for each of their data points.
+//! Converts metrics to rows, one per data point.
 
 use intake::Error;
 use prost::Message;
@@ -14,17 +14,17 @@ use crate::request::{GROWTH, Request, VALUE_BYTES, VALUES_MAX};
 
 const TEMPORALITIES: [&str; 3] = ["unspecified", "delta", "cumulative"];
 
-/// The fields of a metric that have points, and what the column `type` calls them.
+/// The variants of a metric's `data` field. The next array has their names for the `type` column, in the same order.
 const KINDS: [Field; 5] = [
-    Field(5, "gauge"),
-    Field(7, "sum"),
-    Field(9, "histogram"),
-    Field(10, "exponentialHistogram"),
-    Field(11, "summary"),
+    Field::new(5, "gauge"),
+    Field::new(7, "sum"),
+    Field::new(9, "histogram"),
+    Field::new(10, "exponentialHistogram"),
+    Field::new(11, "summary"),
 ];
 const TYPES: [&str; 5] = ["gauge", "sum", "histogram", "exponential_histogram", "summary"];
 
-/// A metric without its lists, which may be long.
+/// A metric without its repeated fields, which can be large and are decoded one element at a time.
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Metric {
@@ -39,7 +39,7 @@ struct Metric {
     unit: Bytes,
 }
 
-/// What any kind of metric has besides its points.
+/// The fields of a gauge, sum, histogram or summary other than its data points.
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Data {
@@ -51,47 +51,48 @@ struct Data {
     is_monotonic: bool,
 }
 
-fn temporality<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
-    json::choice(from, &TEMPORALITIES)
+fn temporality<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+    json::choice(deserializer, &TEMPORALITIES)
 }
 
-pub(crate) fn add(request: &mut Request, bytes: &Bytes) -> Result<(), Error> {
-    let (encoding, shared) =
-        (request.encoding, (request.early.len(), request.late.len(), request.broken.clone()));
-    let metric: Metric = request.or_broken(encoding.decode(bytes.clone()), "metric");
-    request.expect_room(GROWTH * (metric.name.len() + metric.description.len() + metric.unit.len()))?;
-    Object(&mut request.early).text("name", &metric.name);
-    Object(&mut request.early).text("unit", &metric.unit);
-    Object(&mut request.late).text("description", &metric.description);
+pub(crate) fn add(decoder: &mut Request, bytes: &Bytes) -> Result<(), Error> {
+    let encoding = decoder.encoding;
+    // This metric's columns and error are removed again at the end.
+    let scope_prefix_len = decoder.early.len();
+    let scope_suffix_len = decoder.late.len();
+    let scope_error = decoder.broken.clone();
+    let metric: Metric = decoder.or_broken(encoding.decode(bytes.clone()), "metric");
+    decoder.expect_room(GROWTH * (metric.name.len() + metric.description.len() + metric.unit.len()))?;
+    Object(&mut decoder.early).text("name", &metric.name);
+    Object(&mut decoder.early).text("unit", &metric.unit);
+    Object(&mut decoder.late).text("description", &metric.description);
     let mut metadata: Vec<KeyValue> = Vec::new();
     let mut metadata_bytes = 0;
-    encoding.each(bytes, &[Field(12, "metadata")], |_, pair| {
+    encoding.each(bytes, &[Field::new(12, "metadata")], |_, pair| {
         metadata_bytes += GROWTH * pair.len() + VALUE_BYTES * (1 + encoding.count(&pair, VALUES_MAX));
-        request.expect_room(metadata_bytes)?;
-        let decoded = request.decode(pair)?;
-        metadata.push(request.or_broken(decoded, "metric"));
+        decoder.expect_room(metadata_bytes)?;
+        let result = decoder.decode(pair)?;
+        metadata.push(decoder.or_broken(result, "metric"));
         Ok(())
     })?;
-    Object(&mut request.late).attributes("metadata", &metadata);
+    Object(&mut decoder.late).attributes("metadata", &metadata);
     drop(metadata);
-    let named = request.early.len();
-    encoding.each(bytes, &KINDS, |kind, of_kind| {
-        let (data, name): (Data, _) = (
-            request.or_broken(encoding.decode(of_kind.clone()), "metric"),
-            TYPES.get(kind).copied().unwrap_or_default(),
-        );
-        request.early.truncate(named);
-        data.write(name, &mut Object(&mut request.early));
-        encoding.each(&of_kind, &[Field(1, "dataPoints")], |_, point| match name {
-            "gauge" | "sum" => request.add(request.decode(point)?, NumberPoint::time, NumberPoint::write),
-            "histogram" => request.add(request.decode(point)?, HistogramPoint::time, HistogramPoint::write),
-            "summary" => request.add(request.decode(point)?, SummaryPoint::time, SummaryPoint::write),
-            _ => request.add(request.decode(point)?, ExponentialPoint::time, ExponentialPoint::write),
+    let metric_columns_len = decoder.early.len();
+    encoding.each(bytes, &KINDS, |kind, data_bytes| {
+        let data: Data = decoder.or_broken(encoding.decode(data_bytes.clone()), "metric");
+        let name = TYPES.get(kind).copied().unwrap_or_default();
+        decoder.early.truncate(metric_columns_len);
+        data.write(name, &mut Object(&mut decoder.early));
+        encoding.each(&data_bytes, &[Field::new(1, "dataPoints")], |_, point| match name {
+            "gauge" | "sum" => decoder.add(decoder.decode(point)?, NumberPoint::time, NumberPoint::write),
+            "histogram" => decoder.add(decoder.decode(point)?, HistogramPoint::time, HistogramPoint::write),
+            "summary" => decoder.add(decoder.decode(point)?, SummaryPoint::time, SummaryPoint::write),
+            _ => decoder.add(decoder.decode(point)?, ExponentialPoint::time, ExponentialPoint::write),
         })
     })?;
-    request.early.truncate(shared.0);
-    request.late.truncate(shared.1);
-    request.broken = shared.2;
+    decoder.early.truncate(scope_prefix_len);
+    decoder.late.truncate(scope_suffix_len);
+    decoder.broken = scope_error;
     Ok(())
 }
 

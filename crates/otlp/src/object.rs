@@ -1,10 +1,10 @@
-//! `Object`: writes the entries of a row, or of an object within it. A field that has its default is left out.
+//! Writes the JSON entries of a row or a nested object. Fields with default values are omitted.
 
 use chrono::{DateTime, Datelike, Timelike};
 use intake::push_text;
 use serde::Serialize;
 
-/// Each entry ends with a comma, which [`close`] takes back after the last one.
+/// Appends entries to a JSON object. Each entry ends with a comma, and [`close`] removes the last one.
 pub(crate) struct Object<'o>(pub(crate) &'o mut Vec<u8>);
 
 impl Object<'_> {
@@ -24,19 +24,20 @@ impl Object<'_> {
         }
     }
 
-    /// Writes the word for the number of an enumeration, or else its digits.
-    pub(crate) fn word(&mut self, key: &str, number: i32, words: &[&str]) {
-        match usize::try_from(number).ok().and_then(|place| words.get(place)) {
-            Some(word) => self.text(key, word.as_bytes()),
+    /// Writes the name of an enum value, or its number as a string if the value is unknown.
+    pub(crate) fn word(&mut self, key: &str, number: i32, names: &[&str]) {
+        match usize::try_from(number).ok().and_then(|index| names.get(index)) {
+            Some(name) => self.text(key, name.as_bytes()),
             None => self.text(key, number.to_string().as_bytes()),
         }
     }
 
-    /// The protocol calls an id of zeros invalid, and some exporters write it for none.
+    /// Writes a trace or span id in hexadecimal. An all-zero id is omitted: OTLP defines it as invalid, and some
+    /// exporters send it for "no id".
     pub(crate) fn id(&mut self, key: &str, id: &[u8]) {
         if id.iter().any(|byte| *byte > 0) {
             self.entry(key, |out| {
-                let digit = |half: u8| half + if half < 10 { b'0' } else { b'a' - 10 };
+                let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
                 out.push(b'"');
                 out.extend(id.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
                 out.push(b'"');
@@ -44,7 +45,7 @@ impl Object<'_> {
         }
     }
 
-    /// Writes a whole number or a boolean, also if it is the default.
+    /// Writes an integer or a boolean, even if it has the default value.
     pub(crate) fn always(&mut self, key: &str, value: impl Serialize) {
         self.entry(key, |out| plain(out, value));
     }
@@ -61,7 +62,8 @@ impl Object<'_> {
         }
     }
 
-    /// Writes a time to the microsecond, which is all that a column shows, and returns the nanoseconds after that.
+    /// Writes a timestamp with microsecond precision, the most that a timestamp column holds. Returns the remaining
+    /// nanoseconds.
     pub(crate) fn time(&mut self, key: &str, nanos: u64) -> u64 {
         if nanos > 0 {
             self.entry(key, |out| time(out, nanos, 6));
@@ -69,7 +71,7 @@ impl Object<'_> {
         nanos % 1000
     }
 
-    /// Writes the columns `time` and `nanos`.
+    /// Writes the row's `time` and `nanos` columns.
     pub(crate) fn own_time(&mut self, nanos: u64) {
         if nanos > 0 {
             let rest = self.time("time", nanos);
@@ -77,7 +79,7 @@ impl Object<'_> {
         }
     }
 
-    /// Writes a time within a column of JSON.
+    /// Writes a `time` entry with nanosecond precision, for objects inside a JSON column.
     pub(crate) fn whole_time(&mut self, nanos: u64) {
         if nanos > 0 {
             self.entry("time", |out| time(out, nanos, 9));
@@ -117,15 +119,18 @@ pub(crate) fn plain(out: &mut Vec<u8>, value: impl Serialize) {
     serde_json::to_writer(out, &value).expect("a number can be written to memory");
 }
 
-/// JSON has no word for what is not finite, so it gets Python's, which streams take.
+/// Writes a float. JSON cannot represent non-finite values, so they use Python's spelling, which streams accept.
 pub(crate) fn double(out: &mut Vec<u8>, number: f64) {
-    match number {
-        _ if number.is_finite() => plain(out, number),
-        _ if number.is_nan() => out.extend_from_slice(b"NaN"),
-        _ => out.extend_from_slice(if number > 0.0 { b"Infinity" } else { b"-Infinity" }),
+    if number.is_finite() {
+        plain(out, number);
+    } else if number.is_nan() {
+        out.extend_from_slice(b"NaN");
+    } else {
+        out.extend_from_slice(if number > 0.0 { b"Infinity" } else { b"-Infinity" });
     }
 }
 
+/// Writes a quoted RFC 3339 timestamp with `digits` fractional digits, by filling in a template.
 fn time(out: &mut Vec<u8>, nanos: u64, digits: usize) {
     let time =
         DateTime::from_timestamp((nanos / 1_000_000_000).cast_signed(), 0).unwrap_or_default().naive_utc();
@@ -136,7 +141,8 @@ fn time(out: &mut Vec<u8>, nanos: u64, digits: usize) {
     for (mut number, end) in parts.into_iter().chain([nanos % 1_000_000_000]).zip([5, 8, 11, 14, 17, 20, 30])
     {
         for digit in text.iter_mut().take(end).rev().take_while(|digit| **digit == b'0') {
-            (*digit, number) = (b'0' + (number % 10) as u8, number / 10);
+            *digit = b'0' + (number % 10) as u8;
+            number /= 10;
         }
     }
     out.extend_from_slice(text.split_at(21 + digits).0);

@@ -1,4 +1,4 @@
-//! The four kinds of data points, and their columns.
+//! The four kinds of metric data points, and the columns that each one writes.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -195,7 +195,7 @@ impl NumberPoint {
 
     pub(crate) fn write(&self, row: &mut Object<'_>) {
         write_value(row, self.as_double, self.as_int);
-        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -205,10 +205,10 @@ impl HistogramPoint {
     }
 
     pub(crate) fn write(&self, row: &mut Object<'_>) {
-        write_totals(row, self.count, [self.sum, self.min, self.max]);
+        write_totals(row, self.count, self.sum, self.min, self.max);
         row.list("bucket_counts", &self.bucket_counts, |out, count| plain(out, count));
         row.list("explicit_bounds", &self.explicit_bounds, |out, bound| double(out, *bound));
-        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -218,20 +218,19 @@ impl ExponentialPoint {
     }
 
     pub(crate) fn write(&self, row: &mut Object<'_>) {
-        write_totals(row, self.count, [self.sum, self.min, self.max]);
+        write_totals(row, self.count, self.sum, self.min, self.max);
         row.always("scale", self.scale);
         row.always("zero_count", self.zero_count);
         row.double("zero_threshold", Some(self.zero_threshold));
-        for (buckets, [offset, counts]) in [
-            (&self.positive, ["positive_offset", "positive_bucket_counts"]),
-            (&self.negative, ["negative_offset", "negative_bucket_counts"]),
-        ] {
-            if let Some(buckets) = buckets {
-                row.always(offset, buckets.offset);
-                row.list(counts, &buckets.bucket_counts, |out, count| plain(out, count));
-            }
+        if let Some(buckets) = &self.positive {
+            row.always("positive_offset", buckets.offset);
+            row.list("positive_bucket_counts", &buckets.bucket_counts, |out, count| plain(out, count));
         }
-        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &self.exemplars);
+        if let Some(buckets) = &self.negative {
+            row.always("negative_offset", buckets.offset);
+            row.list("negative_bucket_counts", &buckets.bucket_counts, |out, count| plain(out, count));
+        }
+        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -241,36 +240,40 @@ impl SummaryPoint {
     }
 
     pub(crate) fn write(&self, row: &mut Object<'_>) {
-        write_totals(row, self.count, [Some(self.sum), None, None]);
-        row.objects("quantiles", &self.quantile_values, |own, object| {
-            object.double("quantile", Some(own.quantile));
-            object.double("value", Some(own.value));
+        write_totals(row, self.count, Some(self.sum), None, None);
+        row.objects("quantiles", &self.quantile_values, |quantile, object| {
+            object.double("quantile", Some(quantile.quantile));
+            object.double("value", Some(quantile.value));
         });
-        write_shared(row, &self.attributes, (self.start_time_unix_nano, self.flags), &[]);
+        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &[]);
     }
 }
 
 fn write_value(row: &mut Object<'_>, double: Option<f64>, int: Option<i64>) {
-    let Some(int) = int else { return row.double("value", double) };
-    row.always("value", int);
-    row.text("value_type", b"int");
+    if let Some(int) = int {
+        row.always("value", int);
+        row.text("value_type", b"int");
+    } else {
+        row.double("value", double);
+    }
 }
 
-fn write_totals(row: &mut Object<'_>, count: u64, totals: [Option<f64>; 3]) {
+fn write_totals(row: &mut Object<'_>, count: u64, sum: Option<f64>, min: Option<f64>, max: Option<f64>) {
     row.always("count", count);
-    for (key, total) in ["sum", "min", "max"].into_iter().zip(totals) {
-        row.double(key, total);
-    }
+    row.double("sum", sum);
+    row.double("min", min);
+    row.double("max", max);
 }
 
 fn write_shared(
     row: &mut Object<'_>,
     attributes: &[KeyValue],
-    (start, flags): (u64, u32),
+    start_time: u64,
+    flags: u32,
     exemplars: &[Exemplar],
 ) {
     row.attributes("attributes", attributes);
-    let nanos = row.time("start_time", start);
+    let nanos = row.time("start_time", start_time);
     row.whole("start_nanos", nanos);
     row.whole("flags", flags);
     row.objects("exemplars", exemplars, |exemplar, object| {

@@ -1,13 +1,18 @@
-//! Finds the fields of a message of protobuf, without decoding them.
+//! Scans the fields of a protobuf message without decoding them.
 
-/// `prost` refuses messages that are nested more deeply.
+/// `prost` rejects messages that are nested deeper than this.
 const DEPTH_MAX: usize = 101;
 
-/// Takes the next field off a message. Returns its number, and its content if it has a length. The marks of a group count as
-/// fields without content.
+/// Consumes the next field. Returns its number and, if it is length-delimited, its content. Group start and end tags
+/// count as fields without content. Returns `None` for malformed input.
 pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<(u64, Option<&'a [u8]>)> {
-    let key = Some(varint(rest)?).filter(|key| *key >= 8)?;
-    let len = match key & 7 {
+    let key = varint(rest)?;
+    let number = key >> 3;
+    let wire_type = key & 7;
+    if number == 0 {
+        return None;
+    }
+    let len = match wire_type {
         0 => varint(rest).map(|_| 0)?,
         1 => 8,
         2 => usize::try_from(varint(rest)?).ok()?,
@@ -15,7 +20,8 @@ pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<(u64, Option<&'a [u8]>)> {
         5 => 4,
         _ => return None,
     };
-    Some((key >> 3, Some(rest.split_off(..len)?).filter(|_| key & 7 == 2)))
+    let content = rest.split_off(..len)?;
+    Some((number, (wire_type == 2).then_some(content)))
 }
 
 fn varint(rest: &mut &[u8]) -> Option<u64> {
@@ -30,19 +36,22 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Counts the fields with a length at all depths. A text is searched like a message, which can only count too many.
+/// Counts the length-delimited fields at all depths, up to `count_max + 1`. Strings are scanned as if they were
+/// messages, which can only overcount.
 pub(crate) fn count(message: &[u8], count_max: usize) -> usize {
-    fn add(mut rest: &[u8], depth_left: usize, left: &mut usize) {
-        while *left > 0
+    fn add(mut rest: &[u8], depth_left: usize, remaining: &mut usize) {
+        while *remaining > 0
             && let Some((_, content)) = next(&mut rest)
         {
-            if let Some((content, depth_left)) = content.zip(depth_left.checked_sub(1)) {
-                *left -= 1;
-                add(content, depth_left, left);
+            if let Some(content) = content
+                && let Some(depth_left) = depth_left.checked_sub(1)
+            {
+                *remaining -= 1;
+                add(content, depth_left, remaining);
             }
         }
     }
-    let mut left = count_max + 1;
-    add(message, DEPTH_MAX, &mut left);
-    count_max + 1 - left
+    let mut remaining = count_max + 1;
+    add(message, DEPTH_MAX, &mut remaining);
+    count_max + 1 - remaining
 }

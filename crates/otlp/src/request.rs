@@ -1,4 +1,5 @@
-//! `Request`: goes through the resources and scopes of a request, and collects the rows of their items within a bound.
+//! Walks the resources and scopes of an export request, and collects a row for each item (log record, span or data
+//! point) within a memory limit.
 
 use intake::{Error, Format, parts};
 use prost::Message;
@@ -13,26 +14,27 @@ use crate::json;
 use crate::object::{Object, close};
 use crate::signal::Signal;
 
-/// A larger item is rejected, and so is one with more values.
+/// Items with more bytes or more nested values than these limits are rejected.
 const ITEM_BYTES_MAX: usize = 4 << 20;
 pub(crate) const VALUES_MAX: usize = 100_000;
 
-/// A longer record would get no columns.
+/// Longer rows are rejected, because the sealer would not parse them into columns.
 const ROW_BYTES_MAX: usize = 16 << 20;
 
-/// The most memory that a decoded value takes, and that a byte takes as a number or as an escape.
+/// Worst-case memory estimates: the bytes per decoded value, and the factor by which an input byte grows as a number or
+/// an escape sequence.
 pub(crate) const VALUE_BYTES: usize = 256;
 pub(crate) const GROWTH: usize = 8;
 
-/// The values of an item up to this size are not counted. At worst they take a few hundred kilobytes.
+/// Items up to this size skip the memory estimate. They take a few hundred kilobytes at worst.
 const SMALL_BYTES_MAX: usize = 2 << 10;
 
-/// What a request has brought.
+/// The result of decoding an export request.
 #[derive(Debug, Default)]
 pub struct Rows {
-    /// The rows, each on a line.
+    /// The rows, as newline-delimited JSON.
     pub lines: Vec<u8>,
-    /// The items that have no row.
+    /// Describes the rejected items, if there are any.
     pub rejected: Option<Rejected>,
 }
 
@@ -43,14 +45,15 @@ pub(crate) struct Request {
     pub(crate) encoding: Encoding,
     rows: Rows,
     bytes_max: usize,
-    /// The entries that all rows of the present scope have: after their time, and at their end.
+    /// The encoded columns that all rows of the current scope share. The prefix follows the row's timestamp, and the
+    /// suffix ends the row.
     pub(crate) early: Vec<u8>,
     pub(crate) late: Vec<u8>,
-    /// Why the present resource, scope or metric cannot be read. Its items are rejected, and all others are not.
+    /// The decoding error of the current resource, scope or metric. Only the items under it are rejected.
     pub(crate) broken: Option<String>,
 }
 
-/// What a resource and a scope have besides their messages.
+/// The scalar fields of the wrapper messages, such as `ResourceLogs` and `ScopeLogs`.
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
 struct Group {
@@ -61,84 +64,98 @@ struct Group {
 
 impl Request {
     pub(crate) fn read(
-        (signal, encoding): (Signal, Encoding),
+        signal: Signal,
+        encoding: Encoding,
         body: &Bytes,
         bytes_max: usize,
         add: Add,
     ) -> Result<Rows, Error> {
-        let (rows, early, late) = Default::default();
-        let mut request = Request { encoding, rows, bytes_max, early, late, broken: None };
-        request.rows.lines.reserve(bytes_max.min(3 * body.len()));
+        let mut decoder = Request {
+            encoding,
+            rows: Rows::default(),
+            bytes_max,
+            early: Vec::new(),
+            late: Vec::new(),
+            broken: None,
+        };
+        decoder.rows.lines.reserve(bytes_max.min(3 * body.len()));
         if encoding == Encoding::Protobuf {
-            request.add_resources(signal, body, add)?;
+            decoder.add_resources(signal, body, add)?;
         } else {
-            // The file exporter writes a request on each line.
+            // The collector's file exporter writes one request per line.
             let lines = Bytes::from(intake::lines(body, Format::Json.into(), bytes_max / 2)?.into_owned());
-            request.bytes_max = bytes_max.saturating_sub(lines.len());
+            decoder.bytes_max = bytes_max.saturating_sub(lines.len());
             for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 expect_signal(signal, line)?;
-                request.add_resources(signal, &lines.slice_ref(line), add)?;
+                decoder.add_resources(signal, &lines.slice_ref(line), add)?;
             }
         }
-        match request.rows {
+        match decoder.rows {
             Rows { lines, rejected: Some(rejected) } if lines.is_empty() => Err(Error::Broken(rejected.why)),
             rows => Ok(rows),
         }
     }
 
     fn add_resources(&mut self, signal: Signal, request: &Bytes, add: Add) -> Result<(), Error> {
-        let ([resources, scopes, items], encoding) = (signal.fields(), self.encoding);
-        encoding.each(request, &[resources], |_, of_resource| {
+        let [resources, scopes, items] = signal.fields();
+        let encoding = self.encoding;
+        encoding.each(request, &[resources], |_, resource_bytes| {
             self.broken = None;
-            let (resource, group): (Resource, _) = self.head(&of_resource, &[Field(1, "resource")])?;
+            let (resource, wrapper): (Resource, _) =
+                self.head(&resource_bytes, &[Field::new(1, "resource")])?;
             self.early.clear();
             self.late.clear();
             resource.write_service(&mut Object(&mut self.early));
             resource.write(&mut Object(&mut self.late));
-            Object(&mut self.late).text("resource_schema_url", &group.schema_url);
+            Object(&mut self.late).text("resource_schema_url", &wrapper.schema_url);
             drop(resource);
-            let (shared, broken) = (self.late.len(), self.broken.take());
-            encoding.each(&of_resource, &[scopes, signal.old_scopes()], |_, of_scope| {
-                self.broken.clone_from(&broken);
-                let (scope, group): (Scope, _) =
-                    self.head(&of_scope, &[Field(1, "scope"), Field(1, "instrumentationLibrary")])?;
-                self.late.truncate(shared);
+            let resource_columns_len = self.late.len();
+            let resource_error = self.broken.take();
+            encoding.each(&resource_bytes, &[scopes, signal.old_scopes()], |_, scope_bytes| {
+                self.broken.clone_from(&resource_error);
+                let (scope, wrapper): (Scope, _) = self
+                    .head(&scope_bytes, &[Field::new(1, "scope"), Field::new(1, "instrumentationLibrary")])?;
+                self.late.truncate(resource_columns_len);
                 scope.write(&mut Object(&mut self.late));
-                Object(&mut self.late).text("scope_schema_url", &group.schema_url);
+                Object(&mut self.late).text("scope_schema_url", &wrapper.schema_url);
                 drop(scope);
-                encoding.each(&of_scope, &[items], |_, item| add(self, item))
+                encoding.each(&scope_bytes, &[items], |_, item| add(self, item))
             })
         })
     }
 
-    /// Reads what describes a resource or a scope.
+    /// Decodes the resource or scope in a wrapper message, and the wrapper's own fields.
     fn head<T: Message + Default + DeserializeOwned>(
         &mut self,
         message: &Bytes,
         fields: &[Field],
     ) -> Result<(T, Group), Error> {
-        let (mut head, encoding, what) =
-            (T::default(), self.encoding, fields.first().map_or("", |field| field.1));
+        let mut header = T::default();
+        let encoding = self.encoding;
+        let field_name = fields.first().map_or("", |field| field.json_key);
         encoding.each(message, fields, |_, bytes| {
             let decoded = self.decode(bytes)?;
-            head = self.or_broken(decoded, what);
+            header = self.or_broken(decoded, field_name);
             Ok(())
         })?;
-        let group: Group = self.or_broken(encoding.decode(message.clone()), what);
-        self.expect_room(GROWTH * group.schema_url.len()).map(|()| (head, group))
+        let wrapper: Group = self.or_broken(encoding.decode(message.clone()), field_name);
+        self.expect_room(GROWTH * wrapper.schema_url.len())?;
+        Ok((header, wrapper))
     }
 
-    /// Returns a message that several items share. If it cannot be read, they will be rejected.
-    pub(crate) fn or_broken<T: Default>(&mut self, decoded: Result<T, String>, what: &str) -> T {
-        decoded.unwrap_or_else(|why| {
+    /// Unwraps a decoded resource, scope or metric. On error, returns the default and records the error, so that the
+    /// items under it are rejected.
+    pub(crate) fn or_broken<T: Default>(&mut self, decoded: Result<T, String>, name: &str) -> T {
+        decoded.unwrap_or_else(|error| {
             self.broken.get_or_insert_with(|| {
-                format!("its {what} cannot be read: {}", why.split_at(why.floor_char_boundary(300)).0)
+                format!("its {name} cannot be read: {}", error.split_at(error.floor_char_boundary(300)).0)
             });
             T::default()
         })
     }
 
-    /// Decodes an item, or says why it is rejected. Fails if the memory does not suffice for it.
+    /// Decodes an item. The inner error rejects only this item. The outer error fails the request, because the memory
+    /// limit would be exceeded.
     pub(crate) fn decode<T: Message + Default + DeserializeOwned>(
         &self,
         item: Bytes,
@@ -156,22 +173,27 @@ impl Request {
         Ok(self.encoding.decode(item))
     }
 
-    /// Adds a row with a time and the entries that a function writes, or else counts its item as rejected.
+    /// Appends the row for a decoded item, or counts the item as rejected.
     pub(crate) fn add<T>(
         &mut self,
         item: Result<T, String>,
         time: fn(&T) -> u64,
         write: fn(&T, &mut Object<'_>),
     ) -> Result<(), Error> {
-        let item = match self.broken.clone().map_or(item, Err) {
+        if let Some(error) = self.broken.clone() {
+            self.reject(&error);
+            return Ok(());
+        }
+        let item = match item {
             Ok(item) => item,
-            Err(why) => {
-                self.reject(&why);
+            Err(error) => {
+                self.reject(&error);
                 return Ok(());
             }
         };
         self.expect_room(self.early.len() + self.late.len())?;
-        let (start, lines) = (self.rows.lines.len(), &mut self.rows.lines);
+        let start = self.rows.lines.len();
+        let lines = &mut self.rows.lines;
         lines.push(b'{');
         Object(lines).own_time(time(&item));
         lines.extend_from_slice(&self.early);
@@ -180,7 +202,8 @@ impl Request {
         close(lines, b'}');
         lines.push(b'\n');
         if lines.len() - start > ROW_BYTES_MAX {
-            // The memory counts all the same, or each further item would cost the time of such a row.
+            // Charge the discarded row against the limit anyway. Otherwise a request could waste CPU time on any number
+            // of such rows.
             self.bytes_max = self.bytes_max.saturating_sub(lines.len() - start);
             lines.truncate(start);
             self.reject(&format!("its row has more than {} MiB", ROW_BYTES_MAX >> 20));
@@ -188,9 +211,11 @@ impl Request {
         self.expect_room(0)
     }
 
-    fn reject(&mut self, why: &str) {
-        let why = || format!("an item was rejected: {}", why.split_at(why.floor_char_boundary(300)).0);
-        self.rows.rejected.get_or_insert_with(|| Rejected { count: 0, why: why() }).count += 1;
+    fn reject(&mut self, reason: &str) {
+        let message =
+            || format!("an item was rejected: {}", reason.split_at(reason.floor_char_boundary(300)).0);
+        let rejected = self.rows.rejected.get_or_insert_with(|| Rejected { count: 0, why: message() });
+        rejected.count += 1;
     }
 
     pub(crate) fn expect_room(&self, bytes: usize) -> Result<(), Error> {
@@ -201,16 +226,19 @@ impl Request {
     }
 }
 
-/// Unknown keys are passed over, as the protocol asks. But JSON that has only such keys was not meant for this path.
+/// Rejects JSON that has keys, but not the signal's top-level key. OTLP requires ignoring unknown keys, but such a
+/// request was probably sent to the wrong path.
 fn expect_signal(signal: Signal, request: &[u8]) -> Result<(), Error> {
-    let has = |signal: &Signal| parts::entries(request).any(|entry| signal.fields()[0].is(&entry));
-    if has(&signal) || parts::entries(request).next().is_none() {
+    let has_key = |signal: &Signal| parts::entries(request).any(|entry| signal.fields()[0].is(&entry));
+    if has_key(&signal) || parts::entries(request).next().is_none() {
         return Ok(());
     }
-    let place =
-        Signal::ALL.iter().find(|other| has(other)).map_or("/v1/streams/NAME/records", |other| other.path());
+    let suggested_path = Signal::ALL
+        .iter()
+        .find(|other| has_key(other))
+        .map_or("/v1/streams/NAME/records", |other| other.path());
     Err(Error::Broken(format!(
-        "the JSON has no key {}, which OTLP has here: it may be meant for {place}",
-        signal.fields()[0].1
+        "the JSON has no key {}, which OTLP has here: it may be meant for {suggested_path}",
+        signal.fields()[0].json_key
     )))
 }

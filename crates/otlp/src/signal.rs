@@ -13,7 +13,7 @@ pub enum Signal {
     Metrics,
 }
 
-/// Paths as pins have them, by their types.
+/// Column paths grouped by column type, in the syntax of pins (type overrides).
 type Columns = &'static [(&'static str, &'static [&'static str])];
 
 const OF_ALL: Columns = &[
@@ -57,20 +57,20 @@ const OF_METRICS: Columns = &[
 ];
 
 impl Signal {
-    /// All of them.
+    /// All signals.
     pub const ALL: [Signal; 3] = [Signal::Logs, Signal::Traces, Signal::Metrics];
 
-    /// Returns the stream that gets it unless the sender names another.
+    /// Returns the name of the signal's default stream.
     pub fn stream(self) -> &'static str {
         self.choose(["otel_logs", "otel_traces", "otel_metrics"])
     }
 
-    /// Returns the path that exporters add to their endpoint over HTTP.
+    /// Returns the signal's OTLP/HTTP path.
     pub fn path(self) -> &'static str {
         self.choose(["/v1/logs", "/v1/traces", "/v1/metrics"])
     }
 
-    /// Returns the path of its method in gRPC.
+    /// Returns the path of the signal's gRPC method.
     pub fn grpc_path(self) -> &'static str {
         self.choose([
             "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
@@ -79,25 +79,25 @@ impl Signal {
         ])
     }
 
-    /// Returns the paths and the types of the columns that its table has from the start.
+    /// Returns the path and type of each column in the initial schema of the signal's table.
     pub fn columns(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let by_type = self.choose([OF_LOGS, OF_TRACES, OF_METRICS]).iter().chain(OF_ALL);
         by_type.flat_map(|(kind, paths)| paths.iter().map(|path| (*path, *kind)))
     }
 
-    /// Returns the fields that lead from a request to its resources, their scopes, and the items of these.
+    /// Returns the three nested fields of an export request: resources, scopes and items.
     pub(crate) fn fields(self) -> [Field; 3] {
         let [resources, scopes, items] = self.choose([
             ["resourceLogs", "scopeLogs", "logRecords"],
             ["resourceSpans", "scopeSpans", "spans"],
             ["resourceMetrics", "scopeMetrics", "metrics"],
         ]);
-        [Field(1, resources), Field(2, scopes), Field(2, items)]
+        [Field::new(1, resources), Field::new(2, scopes), Field::new(2, items)]
     }
 
-    /// Returns the key that the scopes had in JSON before version 0.15 of the protocol.
+    /// Returns the scopes field with the JSON key that it had before OTLP 0.15.
     pub(crate) fn old_scopes(self) -> Field {
-        Field(
+        Field::new(
             2,
             self.choose([
                 "instrumentationLibraryLogs",

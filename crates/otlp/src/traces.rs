@@ -1,4 +1,4 @@
-//! Spans, and their rows.
+//! Converts spans to rows.
 
 use intake::Error;
 use prost::Message;
@@ -117,20 +117,21 @@ struct Status {
     code: i32,
 }
 
-fn kind<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
-    json::choice(from, &KINDS)
+fn kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+    json::choice(deserializer, &KINDS)
 }
 
-fn code<'de, D: Deserializer<'de>>(from: D) -> Result<i32, D::Error> {
-    json::choice(from, &CODES)
+fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+    json::choice(deserializer, &CODES)
 }
 
-pub(crate) fn add(request: &mut Request, span: Bytes) -> Result<(), Error> {
-    request.add(request.decode(span)?.and_then(Span::checked), |span| span.start_time_unix_nano, Span::write)
+pub(crate) fn add(decoder: &mut Request, span: Bytes) -> Result<(), Error> {
+    let span = decoder.decode(span)?.and_then(Span::checked);
+    decoder.add(span, |span| span.start_time_unix_nano, Span::write)
 }
 
 impl Span {
-    /// A metric that is sent to the path of spans would otherwise pass as one.
+    /// Checks the lengths of the ids. Without this check, a metric sent to the traces path would decode as a span.
     fn checked(self) -> Result<Span, String> {
         if self.trace_id.len() != 16 || self.span_id.len() != 8 {
             return Err("a span needs a trace id of 16 bytes, and a span id of 8".to_owned());
@@ -148,7 +149,9 @@ impl Span {
         }
         row.word("kind", self.kind, &KINDS);
         row.word("status_code", self.status.as_ref().map_or(0, |status| status.code), &CODES);
-        self.status.iter().for_each(|status| row.text("status_message", &status.message));
+        if let Some(status) = &self.status {
+            row.text("status_message", &status.message);
+        }
         row.id("trace_id", &self.trace_id);
         row.id("span_id", &self.span_id);
         row.id("parent_span_id", &self.parent_span_id);

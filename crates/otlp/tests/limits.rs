@@ -1,4 +1,5 @@
-//! Requests that are broken, misdirected or wasteful. `tests/external/test_otlp.py` compares the rows of sound ones.
+//! Tests for malformed, misdirected and oversized requests. `tests/external/test_otlp.py` checks the rows of valid
+//! ones.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
 
@@ -31,10 +32,11 @@ fn from_json(signal: Signal, body: &Value) -> Result<Rows, Error> {
 
 #[test]
 fn an_item_that_cannot_be_read_costs_only_itself() {
-    let (sound, many) = (field(3, b"caf\xe9"), field(6, b"").repeat(100_001));
+    let valid = field(3, b"caf\xe9");
+    let many = field(6, b"").repeat(100_001);
     let deep = field(5, &(0..200).fold(Vec::new(), |inner, _| field(5, &field(1, &inner))));
     let rows =
-        logs(request(b"", &[vec![0xff], sound, many, deep, field(3, &vec![b'x'; 5 << 20])]), LIMIT).unwrap();
+        logs(request(b"", &[vec![0xff], valid, many, deep, field(3, &vec![b'x'; 5 << 20])]), LIMIT).unwrap();
     assert_eq!(
         (&rows.lines[..], rows.rejected.unwrap().count),
         (&b"{\"severity_text\":\"caf\xe9\"}\n"[..], 4)
@@ -53,9 +55,9 @@ fn what_would_take_much_memory_asks_for_it_first() {
 
 #[test]
 fn json_for_another_path_is_refused_and_unknown_keys_beside_the_signal_are_not() {
-    let said = |body| from_json(Signal::Logs, &body).unwrap_err().to_string();
-    assert!(said(json!({ "resourceSpans": [] })).ends_with("/v1/traces"));
-    assert!(said(json!({ "message": "hello" })).ends_with("/v1/streams/NAME/records"));
+    let error_message = |body| from_json(Signal::Logs, &body).unwrap_err().to_string();
+    assert!(error_message(json!({ "resourceSpans": [] })).ends_with("/v1/traces"));
+    assert!(error_message(json!({ "message": "hello" })).ends_with("/v1/streams/NAME/records"));
     for body in
         [json!({}), json!({ "resourceLogs": null, "later": 1 }), json!({ "resourceLogs": [{ "later": [] }] })]
     {
@@ -72,9 +74,9 @@ fn json_may_spell_numbers_and_absent_fields_in_any_way() {
         &json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": [record] }], "resource": null }] }),
     )
     .unwrap();
-    let wanted = json!({ "time": "2026-03-01T09:30:00.000000Z", "nanos": 123, "severity_number": 9, "flags": 1, "trace_id": "ab",
+    let expected = json!({ "time": "2026-03-01T09:30:00.000000Z", "nanos": 123, "severity_number": 9, "flags": 1, "trace_id": "ab",
         "attributes": { "n": -9_007_199_254_740_993_i64, "x": "NaN" } });
-    assert_eq!(serde_json::from_slice::<Value>(&rows.lines).unwrap(), wanted);
+    assert_eq!(serde_json::from_slice::<Value>(&rows.lines).unwrap(), expected);
 }
 
 fn messages() -> impl Strategy<Value = Vec<u8>> {

@@ -1,4 +1,5 @@
-//! `Broker`: what all connections share. `Caller`: the sender of one request, and what it may do.
+//! The state that all Kafka connections share, the per-client request context with its authorization checks, and the
+//! mapping from stream errors to Kafka error codes.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -18,15 +19,15 @@ use crate::server::kafka::meetings::Meetings;
 use crate::server::refusals::Sender;
 use crate::server::rights::Scope;
 
-/// Clients repeat what was refused many times a second. So a message is printed only once within this time, and only so
-/// many different ones are.
+/// Log rate limiting. Clients retry rejected requests many times a second, so each message is logged once per window,
+/// and the number of distinct messages per window is limited.
 const SAID_FOR: Duration = Duration::from_mins(10);
 const SAID_MAX: usize = 100;
 
-/// A message is cut after so many characters, because it may quote a client.
+/// Log messages are truncated to this length, because they may quote client input.
 const MESSAGE_CHARACTERS_MAX: usize = 600;
 
-/// The most requests that use a thread at the same time.
+/// The maximum number of requests that use a blocking thread concurrently.
 const THREADS_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -38,76 +39,83 @@ pub(super) struct Broker {
     threads: Semaphore,
 }
 
+/// The client that sent a request: its identity, its permissions and its connection.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) broker: Arc<Broker>,
-    /// The name that the client has given itself.
+    /// The client id from the request header.
     pub(super) client: String,
     pub(super) peer: IpAddr,
-    /// The address at which it is to find this broker.
+    /// The broker address to return to this client, unless an advertised address is configured.
     pub(super) node: Node,
     pub(super) sender: Sender,
-    /// It ends with the connection.
+    /// A liveness token that is dropped with the connection. Streams hold weak references to it to track active
+    /// readers.
     pub(super) alive: Arc<()>,
 }
 
 impl Broker {
-    pub(super) fn new(daemon: &Arc<Daemon>) -> Broker {
-        let (streams, (meetings, said)) = (daemon.streams.clone(), Default::default());
-        Broker { daemon: Arc::clone(daemon), streams, meetings, said, threads: Semaphore::new(THREADS_MAX) }
+    pub(super) fn new(server: &Arc<Daemon>) -> Broker {
+        Broker {
+            daemon: Arc::clone(server),
+            streams: server.streams.clone(),
+            meetings: Meetings::default(),
+            said: Mutex::default(),
+            threads: Semaphore::new(THREADS_MAX),
+        }
     }
 
-    /// Prints a message, unless the same one was printed a short while ago.
+    /// Logs a message, unless it was logged recently or too many others were.
     pub(super) fn say(&self, mut message: String) {
         message.truncate(message.floor_char_boundary(MESSAGE_CHARACTERS_MAX));
-        let (now, mut said) = (Clock::system().monotonic(), locked(&self.said));
-        said.retain(|_, at| now.saturating_sub(*at) < SAID_FOR);
-        if said.len() < SAID_MAX && !said.contains_key(&message) {
-            said.insert(message.clone(), now);
-            drop(said);
+        let now = Clock::system().monotonic();
+        let mut recent = locked(&self.said);
+        recent.retain(|_, logged_at| now.saturating_sub(*logged_at) < SAID_FOR);
+        if recent.len() < SAID_MAX && !recent.contains_key(&message) {
+            recent.insert(message.clone(), now);
+            drop(recent);
             self.daemon.notes().say(&message);
         }
     }
 }
 
 impl Caller {
-    /// Names a refusal in the daemon's output, because most clients show only its code.
-    pub(super) fn told(&self, refusal: Refusal) -> Refusal {
-        self.broker.say(format!("{self} was refused: {refusal}"));
-        refusal
+    /// Logs an error and returns it. Most clients show only the error code, so the server log is the only place for the
+    /// message.
+    pub(super) fn told(&self, error: Refusal) -> Refusal {
+        self.broker.say(format!("{self} was refused: {error}"));
+        error
     }
 
-    /// Counts a refusal of records. A cause that HTTP has too gets the same name there and here.
-    pub(super) fn count_refused(&self, topic: &str, refusal: &Refusal) {
-        let reason = match refusal.code {
+    /// Counts a rejected produce request. Causes that also occur over HTTP use the same reason label.
+    pub(super) fn count_refused(&self, topic: &str, error: &Refusal) {
+        let reason = match error.code {
             Code::TopicAuthorizationFailed => "no_scope".to_owned(),
             Code::MessageTooLarge => "too_large".to_owned(),
             Code::KafkaStorageError => "busy".to_owned(),
             Code::UnknownTopicOrPartition => "no_stream".to_owned(),
             code => format!("{code:?}"),
         };
-        let _printed_when_told =
-            self.broker.daemon.note_refused(topic, &self.sender, (&reason, &refusal.why));
+        let _logged_separately = self.broker.daemon.note_refused(topic, &self.sender, (&reason, &error.why));
     }
 
-    /// Leaves a line in the daemon's output for something that the caller has removed, even with `--quiet`.
-    pub(super) fn tell_removed(&self, what: &str) {
-        let line = format!("{self} has removed {what}");
+    /// Writes an audit line for something that the client deleted, even with `--quiet`.
+    pub(super) fn tell_removed(&self, description: &str) {
+        let line = format!("{self} has removed {description}");
         self.broker.daemon.notes().tell(&line);
     }
 
-    /// Fails unless the caller's token has a scope for a topic.
+    /// Fails unless the client's token has `scope` for the topic.
     pub(super) fn expect_for(&self, scope: Scope, topic: &str) -> Outcome<()> {
         self.expect(scope, Code::TopicAuthorizationFailed)?;
-        let why = || format!("its token lacks the scope {} for the stream {topic}", scope.name());
-        self.sender
-            .rights
-            .has_for(scope, topic)
-            .then_some(())
-            .ok_or_else(|| self.told(Code::TopicAuthorizationFailed.because(why())))
+        if !self.sender.rights.has_for(scope, topic) {
+            let message = format!("its token lacks the scope {} for the stream {topic}", scope.name());
+            return Err(self.told(Code::TopicAuthorizationFailed.because(message)));
+        }
+        Ok(())
     }
 
-    /// Fails with this code unless the caller's token has a scope for some streams.
+    /// Fails with `code` unless the client's token has `scope` for at least some streams.
     pub(super) fn expect(&self, scope: Scope, code: Code) -> Outcome<()> {
         if self.sender.rights.has_for_some(scope) {
             Ok(())
@@ -121,32 +129,33 @@ impl Caller {
         self.broker.streams.find(topic).map_err(refusal)
     }
 
-    /// Fails unless this is the number of one of so many partitions.
-    pub(super) fn partition_among(&self, stream: &Stream, count: u32, number: i32) -> Outcome<u32> {
-        u32::try_from(number).ok().filter(|number| *number < count).ok_or_else(|| {
-            let why = format!(
-                "it asks for partition {number} of {}, which has {}",
+    /// Validates a partition index from a request against the partition count.
+    pub(super) fn partition_among(&self, stream: &Stream, count: u32, index: i32) -> Outcome<u32> {
+        u32::try_from(index).ok().filter(|index| *index < count).ok_or_else(|| {
+            let message = format!(
+                "it asks for partition {index} of {}, which has {}",
                 stream.name(),
                 counted(count, "partition")
             );
-            self.told(Code::UnknownTopicOrPartition.because(why))
+            self.told(Code::UnknownTopicOrPartition.because(message))
         })
     }
 
-    /// Waits for a change that needs a thread.
-    pub(super) async fn change<C: Change>(&self, to: To<'_>, change: C) -> Result<C::Done, Error> {
-        self.broker.streams.change_holding(to, change, self.broker.threads.acquire().await).await
+    /// Applies a change through the write path, while holding a permit for a blocking thread.
+    pub(super) async fn change<C: Change>(&self, target: To<'_>, change: C) -> Result<C::Done, Error> {
+        self.broker.streams.change_holding(target, change, self.broker.threads.acquire().await).await
     }
 
-    /// Does work that may wait for the disk, or that takes long, in a thread.
+    /// Runs disk I/O or CPU-heavy work on a blocking thread.
     pub(super) async fn in_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Caller) -> T + Send + 'static,
     ) -> T {
-        let (_turn, caller) = (self.broker.threads.acquire().await, self.clone());
+        let _permit = self.broker.threads.acquire().await;
+        let caller = self.clone();
         match tokio::task::spawn_blocking(move || work(&caller)).await {
-            Ok(done) => done,
-            // The connection ends with the panic of its work, or with the runtime.
+            Ok(output) => output,
+            // Propagate the panic, which closes the connection. The only other cause is a runtime shutdown.
             Err(error) => std::panic::resume_unwind(error.try_into_panic().unwrap_or_else(|_| Box::new(()))),
         }
     }
@@ -155,17 +164,19 @@ impl Caller {
 impl std::fmt::Display for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the Kafka client {:?} ", self.client)?;
-        self.sender.rights.name.iter().try_for_each(|name| write!(f, "of {name} "))?;
+        if let Some(name) = &self.sender.rights.name {
+            write!(f, "of {name} ")?;
+        }
         write!(f, "at {}", self.peer)
     }
 }
 
-/// Clients try again after this refusal.
+/// Maps an exhausted memory budget to a retriable Kafka error.
 pub(super) fn busy(busy: budget::Busy) -> Refusal {
     Code::KafkaStorageError.because(busy.to_string())
 }
 
-/// Returns the error of a stream in Kafka's terms. Clients try again after a failure of the storage.
+/// Maps a stream error to a Kafka error. The fallback, `KafkaStorageError`, is retriable.
 #[expect(clippy::needless_pass_by_value, reason = "it is given to map_err")]
 pub(super) fn refusal(error: Error) -> Refusal {
     let code = match &error {
@@ -185,15 +196,18 @@ pub(super) fn refusal(error: Error) -> Refusal {
     code.because(error.to_string())
 }
 
-/// Answers each partition of some topics.
-pub(super) fn each<T, U>(topics: &Topics<T>, mut answer: impl FnMut(&str, i32, &T) -> U) -> Topics<U> {
-    let topic = |(name, parts): &(String, Vec<(i32, T)>)| {
-        (name.clone(), parts.iter().map(|(number, part)| (*number, answer(name, *number, part))).collect())
+/// Maps each partition of a request to its result, and keeps the grouping by topic.
+pub(super) fn each<T, U>(topics: &Topics<T>, mut handle: impl FnMut(&str, i32, &T) -> U) -> Topics<U> {
+    let map_topic = |(name, partitions): &(String, Vec<(i32, T)>)| {
+        (
+            name.clone(),
+            partitions.iter().map(|(index, value)| (*index, handle(name, *index, value))).collect(),
+        )
     };
-    topics.iter().map(topic).collect()
+    topics.iter().map(map_topic).collect()
 }
 
-/// Returns a number that no other call returns, also after a restart.
+/// Returns a random id that is unique in practice, even across restarts.
 pub(super) fn random() -> u64 {
     RandomState::new().hash_one(Clock::system().wall())
 }

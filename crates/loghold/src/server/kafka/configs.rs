@@ -1,4 +1,4 @@
-//! Translates between the settings of a topic and those that its stream stores. Pure.
+//! Translates between Kafka topic configs and stream settings. Does no I/O.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ const BATCH: &str = "max.message.bytes";
 const IN_STEP: &str = "min.insync.replicas";
 const TIME_TYPE: &str = "message.timestamp.type";
 
-/// These only say how a broker stores records, or how long it has to leave them alone. Any value is true of a stream.
+/// Configs that are accepted and ignored. They only tune a broker's storage or set minimum delays, so a stream
+/// satisfies any value.
 const HARMLESS_WORDS: [&str; 4] =
     ["compression.type", "message.downconversion.enable", "message.format.version", "preallocate"];
 const HARMLESS_NUMBERS: [&str; 11] = [
@@ -33,14 +34,14 @@ const HARMLESS_NUMBERS: [&str; 11] = [
     "segment.ms",
 ];
 
-/// Clients write the largest number for no bound. What exceeds a hundred years, or a pebibyte, counts as that.
+/// Retention above 100 years or 1 PiB counts as unlimited, because clients send the maximum integer for "no limit".
 const AGE_MS_MAX: u64 = 100 * 365 * 86_400_000;
 const SIZE_MAX: u64 = 1 << 50;
 
 pub(super) const NO_REPLICAS: &str =
     "a daemon has one disk, so more than one replica needs --ack bucket, or else --kafka-accept-replicas";
 
-/// A bound of a topic's log.
+/// The requested value of a config that sets a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bound {
     Default,
@@ -48,82 +49,95 @@ enum Bound {
     At(u64),
 }
 
-/// The settings of a topic while a request changes them.
+/// Collects the config changes of one request for a topic, and converts them to stream settings.
 #[derive(Debug)]
 pub(super) struct Wishes<'w> {
     now: &'w InForce,
     general: &'w [Keep],
     pub(super) partitions: u32,
     accepts_replicas: bool,
-    /// What the request has said of each.
+    /// The requested values. `None` means that the request does not change the config.
     policy: Option<String>,
     age_ms: Option<Bound>,
     size: Option<Bound>,
     batch: Option<Bound>,
 }
 
-fn is_own(in_force: &InForce, name: &str) -> bool {
-    in_force.shown.iter().any(|shown| shown.name == name && shown.source == Source::Stream)
+fn is_own(settings: &InForce, name: &str) -> bool {
+    settings.shown.iter().any(|setting| setting.name == name && setting.source == Source::Stream)
 }
 
-/// Expiry takes records from the log too, unless applications keep their state there.
-fn expiry_ms(in_force: &InForce, cleanup: Cleanup) -> Option<u64> {
-    let ages = in_force
-        .upkeep
-        .expire
-        .iter()
-        .filter_map(|bound| if let Expiry::Age(age) = bound { Some(milliseconds(*age)) } else { None });
-    ages.min().filter(|_| cleanup == Cleanup::Delete)
+/// Returns the table's retention period, which also limits the log. Compacted topics are exempt, because applications
+/// keep their state in them.
+fn expiry_ms(settings: &InForce, cleanup: Cleanup) -> Option<u64> {
+    if cleanup != Cleanup::Delete {
+        return None;
+    }
+    let rules = settings.upkeep.expire.iter();
+    rules.filter_map(|rule| if let Expiry::Age(age) = rule { Some(milliseconds(*age)) } else { None }).min()
 }
 
-/// Returns the settings of a topic, as they count now.
-pub(super) fn of_topic(in_force: &InForce) -> Vec<Config> {
-    let ((age, size), has_keep) = (Keep::bounds(&in_force.keep), is_own(in_force, "keep"));
-    let age = age.map(milliseconds).into_iter().chain(expiry_ms(in_force, in_force.cleanup)).min();
-    let expiring = in_force
-        .upkeep
-        .expire
-        .iter()
-        .filter_map(|bound| if let Expiry::Bytes(bytes) = bound { Some(*bytes) } else { None });
-    let size = size.into_iter().chain(expiring.filter(|_| in_force.cleanup == Cleanup::Delete)).min();
-    let or_none = |bound: Option<u64>| bound.map_or_else(|| "-1".to_owned(), |bound| bound.to_string());
-    let all = [
-        (POLICY, in_force.cleanup.name().to_owned(), is_own(in_force, "cleanup-policy")),
-        (AGE, or_none(age), has_keep),
-        (SIZE, or_none(size.map(|size| size / u64::from(in_force.partitions))), has_keep && size.is_some()),
+/// Returns the table's retention size, which also limits the log unless the topic is compacted.
+fn table_retention_bytes(settings: &InForce) -> Option<u64> {
+    if settings.cleanup != Cleanup::Delete {
+        return None;
+    }
+    let rules = settings.upkeep.expire.iter();
+    rules.filter_map(|rule| if let Expiry::Bytes(bytes) = rule { Some(*bytes) } else { None }).min()
+}
+
+/// Returns the effective configs of a topic.
+pub(super) fn of_topic(settings: &InForce) -> Vec<Config> {
+    let (log_age, log_size) = Keep::bounds(&settings.keep);
+    let has_retention_override = is_own(settings, "keep");
+    let age = [log_age.map(milliseconds), expiry_ms(settings, settings.cleanup)].into_iter().flatten().min();
+    let size = [log_size, table_retention_bytes(settings)].into_iter().flatten().min();
+    let format_limit = |limit: Option<u64>| limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string());
+    let configs = [
+        (POLICY, settings.cleanup.name().to_owned(), is_own(settings, "cleanup-policy")),
+        (AGE, format_limit(age), has_retention_override),
+        (
+            SIZE,
+            format_limit(size.map(|size| size / u64::from(settings.partitions))),
+            has_retention_override && size.is_some(),
+        ),
         (
             BATCH,
-            in_force.batch_bytes_max.unwrap_or(u64::MAX).min(BATCH_BYTES_MAX as u64).to_string(),
-            in_force.batch_bytes_max.is_some(),
+            settings.batch_bytes_max.unwrap_or(u64::MAX).min(BATCH_BYTES_MAX as u64).to_string(),
+            settings.batch_bytes_max.is_some(),
         ),
         (TIME_TYPE, "CreateTime".to_owned(), false),
         (IN_STEP, "1".to_owned(), false),
     ];
-    all.map(|(name, value, is_own)| Config { name, value, is_own }).into()
+    configs.map(|(name, value, is_own)| Config { name, value, is_own }).into()
 }
 
-/// Returns the settings of the broker, whose new topics have so many partitions.
+/// Returns the broker's configs. `partitions` is the default partition count for new topics.
 pub(super) fn of_broker(partitions: u32) -> Vec<Config> {
-    let all = [
+    let configs = [
         ("num.partitions", partitions.to_string()),
         ("default.replication.factor", "1".to_owned()),
         ("auto.create.topics.enable", "true".to_owned()),
         ("message.max.bytes", BATCH_BYTES_MAX.to_string()),
     ];
-    all.map(|(name, value)| Config { name, value, is_own: false }).into()
+    configs.map(|(name, value)| Config { name, value, is_own: false }).into()
 }
 
-fn invalid(why: impl Into<String>) -> Refusal {
-    Code::InvalidConfig.because(why.into())
+fn invalid(message: impl Into<String>) -> Refusal {
+    Code::InvalidConfig.because(message.into())
 }
 
 impl<'w> Wishes<'w> {
-    /// `general` has the rules of the streams that store none.
-    pub(super) fn new(now: &'w InForce, general: &'w [Keep], accepts_replicas: bool) -> Wishes<'w> {
+    /// `default_retention` is the log retention of streams without their own.
+    pub(super) fn new(
+        current: &'w InForce,
+        default_retention: &'w [Keep],
+        accepts_replicas: bool,
+    ) -> Wishes<'w> {
         Wishes {
-            now,
-            general,
-            partitions: now.partitions,
+            now: current,
+            general: default_retention,
+            partitions: current.partitions,
             accepts_replicas,
             policy: None,
             age_ms: None,
@@ -132,46 +146,56 @@ impl<'w> Wishes<'w> {
         }
     }
 
-    /// Takes all settings back that are not named afterwards.
+    /// Resets all configs to their defaults, as a non-incremental `AlterConfigs` does before it applies its values.
     pub(super) fn begin_anew(&mut self) {
-        let default = Some(Bound::Default);
-        (self.policy, self.age_ms, self.size, self.batch) =
-            (Some("default".to_owned()), default, default, default);
+        self.policy = Some("default".to_owned());
+        self.age_ms = Some(Bound::Default);
+        self.size = Some(Bound::Default);
+        self.batch = Some(Bound::Default);
     }
 
-    /// Fails for a setting that would be ignored, because somebody may rely on it.
+    /// Applies one config change. Unsupported configs are rejected rather than ignored, because the client may rely on
+    /// them.
     pub(super) fn take(&mut self, name: &str, operation: Operation, value: Option<&str>) -> Outcome<()> {
-        let value = value.map(str::trim).filter(|_| operation != Operation::Delete);
-        let wrong = || invalid(format!("the setting {name:?} cannot be {:?}", value.unwrap_or_default()));
-        let bound = |most: u64| match value.map(str::parse::<i64>) {
+        let value = if operation == Operation::Delete { None } else { value.map(str::trim) };
+        let invalid_value =
+            || invalid(format!("the setting {name:?} cannot be {:?}", value.unwrap_or_default()));
+        let parse_limit = |max: u64| match value.map(str::parse::<i64>) {
             None => Ok(Some(Bound::Default)),
-            Some(Ok(number @ -1..)) => Ok(Some(
-                u64::try_from(number).ok().filter(|number| *number <= most).map_or(Bound::None, Bound::At),
-            )),
-            Some(_) => Err(wrong()),
+            Some(Ok(number @ -1..)) => match u64::try_from(number) {
+                Ok(limit) if limit <= max => Ok(Some(Bound::At(limit))),
+                _ => Ok(Some(Bound::None)),
+            },
+            Some(_) => Err(invalid_value()),
         };
         match (name, value) {
             (POLICY, Some(value)) if operation != Operation::Set => {
-                let now = self.policy.as_deref().unwrap_or(self.now.cleanup.name());
-                let is_named = |text: &str, word: &str| text.split(',').any(|own| own.trim() == word);
-                let stays = |word: &&str| {
-                    if is_named(value, word) { operation == Operation::Append } else { is_named(now, word) }
+                let current = self.policy.as_deref().unwrap_or(self.now.cleanup.name());
+                let contains = |text: &str, word: &str| text.split(',').any(|item| item.trim() == word);
+                let is_included = |word: &&str| {
+                    if contains(value, word) {
+                        operation == Operation::Append
+                    } else {
+                        contains(current, word)
+                    }
                 };
                 self.policy =
-                    Some(["compact", "delete"].into_iter().filter(stays).collect::<Vec<_>>().join(","));
+                    Some(["compact", "delete"].into_iter().filter(is_included).collect::<Vec<_>>().join(","));
             }
             _ if matches!(operation, Operation::Append | Operation::Subtract) => {
                 return Err(invalid(format!("the setting {name:?} is no list")));
             }
             (POLICY, _) => self.policy = Some(value.unwrap_or("default").to_owned()),
-            (AGE, _) => self.age_ms = bound(AGE_MS_MAX)?,
-            (SIZE, _) => self.size = bound(SIZE_MAX)?,
-            (BATCH, _) if bound(BATCH_BYTES_MAX as u64)? == Some(Bound::None) => {
+            (AGE, _) => self.age_ms = parse_limit(AGE_MS_MAX)?,
+            (SIZE, _) => self.size = parse_limit(SIZE_MAX)?,
+            (BATCH, _) if parse_limit(BATCH_BYTES_MAX as u64)? == Some(Bound::None) => {
                 return Err(invalid(format!("{BATCH} is at most {BATCH_BYTES_MAX}")));
             }
-            (BATCH, _) => self.batch = bound(u64::MAX)?,
+            (BATCH, _) => self.batch = parse_limit(u64::MAX)?,
             (IN_STEP, Some(count)) if count.parse().is_ok_and(|count: u16| count > 1) => {
-                return self.accepts_replicas.then_some(()).ok_or_else(|| invalid(NO_REPLICAS));
+                if !self.accepts_replicas {
+                    return Err(invalid(NO_REPLICAS));
+                }
             }
             (IN_STEP, None | Some("1"))
             | (TIME_TYPE, None | Some("CreateTime"))
@@ -179,36 +203,36 @@ impl<'w> Wishes<'w> {
             _ if HARMLESS_WORDS.contains(&name) => {}
             _ if HARMLESS_NUMBERS.contains(&name)
                 && value.is_none_or(|text| text.trim().parse().is_ok_and(|number: f64| number >= 0.0)) => {}
-            _ => return Err(wrong()),
+            _ => return Err(invalid_value()),
         }
         Ok(())
     }
 
-    /// Returns what the stream has to store.
+    /// Returns the stream settings to store for the collected changes.
     pub(super) fn settings(&self) -> Outcome<Vec<Setting>> {
-        let size = |bound: Bound| {
-            if let Bound::At(bytes) = bound { format!("{bytes}B") } else { "default".to_owned() }
+        let format_size = |limit: Bound| {
+            if let Bound::At(bytes) = limit { format!("{bytes}B") } else { "default".to_owned() }
         };
-        let partitions = Some(self.partitions)
-            .filter(|count| *count != self.now.partitions)
-            .map(|count| count.to_string());
-        let all = [
+        let partitions = (self.partitions != self.now.partitions).then(|| self.partitions.to_string());
+        let values = [
             ("partitions", partitions),
             ("cleanup-policy", self.policy.clone()),
-            ("batch-bytes", self.batch.map(size)),
+            ("batch-bytes", self.batch.map(format_size)),
             ("keep", self.keep()?),
         ];
-        all.into_iter()
+        values
+            .into_iter()
             .filter_map(|(name, text)| Some(Setting::parse(name, &text?).map_err(invalid)))
             .collect()
     }
 
+    /// Returns the new value of the stream's `keep` setting (its log retention), or `None` if it does not change.
     fn keep(&self) -> Outcome<Option<String>> {
-        let is_deleting = self
-            .policy
-            .as_deref()
-            .map_or(self.now.cleanup == Cleanup::Delete, |policy| !policy.contains("compact"));
-        let expiry = expiry_ms(self.now, Cleanup::Delete).filter(|_| is_deleting);
+        let is_delete_policy = match &self.policy {
+            Some(policy) => !policy.contains("compact"),
+            None => self.now.cleanup == Cleanup::Delete,
+        };
+        let expiry = if is_delete_policy { expiry_ms(self.now, Cleanup::Delete) } else { None };
         match (self.age_ms, expiry) {
             (Some(Bound::At(age)), Some(expiry)) if age <= expiry => {}
             (Some(Bound::At(_) | Bound::None), Some(expiry)) => {
@@ -222,24 +246,27 @@ impl<'w> Wishes<'w> {
             .now
             .shown
             .iter()
-            .find(|shown| shown.name == "keep")
-            .and_then(|shown| shown.stored.as_deref());
+            .find(|setting| setting.name == "keep")
+            .and_then(|setting| setting.stored.as_deref());
         let stored =
             stored.map(|text| Keep::bounds(&text.split(',').flat_map(Keep::parse).collect::<Vec<_>>()));
-        // The size is for each partition, so it grows with their number.
+        // `retention.bytes` is per partition, so the stream's limit scales with the partition count.
         let stored_size = stored.and_then(|(_, size)| size);
-        let grown = stored_size
-            .filter(|_| self.partitions != self.now.partitions)
-            .map(|size| (size / u64::from(self.now.partitions)).saturating_mul(self.partitions.into()));
-        if (self.age_ms, self.size, grown) == (None, None, None) {
+        let scaled_size = match stored_size {
+            Some(size) if self.partitions != self.now.partitions => {
+                Some((size / u64::from(self.now.partitions)).saturating_mul(self.partitions.into()))
+            }
+            _ => None,
+        };
+        if self.age_ms.is_none() && self.size.is_none() && scaled_size.is_none() {
             return Ok(None);
         }
-        let age = self
-            .age_ms
-            .or(stored.map(|(age, _)| age.map_or(Bound::None, |age| Bound::At(milliseconds(age)))));
+        let stored_age = stored.map(|(age, _)| age.map_or(Bound::None, |age| Bound::At(milliseconds(age))));
+        let age = self.age_ms.or(stored_age);
         let size = match self.size {
             Some(Bound::At(bytes)) => Bound::At(bytes * u64::from(self.partitions)),
-            said => said.or(grown.or(stored_size).map(Bound::At)).unwrap_or(Bound::Default),
+            Some(requested) => requested,
+            None => scaled_size.or(stored_size).map_or(Bound::Default, Bound::At),
         };
         let age = match (age.unwrap_or(Bound::Default), size) {
             (Bound::Default, Bound::Default) => return Ok(Some("default".to_owned())),
@@ -247,13 +274,19 @@ impl<'w> Wishes<'w> {
             (Bound::None, _) => None,
             (Bound::At(age), _) => Some(Duration::from_millis(age)),
         };
-        // As in Kafka, an age of its own comes without a bound of size.
-        let size = if let Bound::At(bytes) = size { Some(format!("{}B", bytes.max(1))) } else { None };
-        let bounds: Vec<_> = age.map(exact).into_iter().chain(size).collect();
-        Ok(Some(if bounds.is_empty() { "all".to_owned() } else { bounds.join(",") }))
+        let mut limits = Vec::new();
+        if let Some(age) = age {
+            limits.push(exact(age));
+        }
+        // As in Kafka, a topic that sets only `retention.ms` has no size limit.
+        if let Bound::At(bytes) = size {
+            limits.push(format!("{}B", bytes.max(1)));
+        }
+        Ok(Some(if limits.is_empty() { "all".to_owned() } else { limits.join(",") }))
     }
 }
 
+/// Formats a retention period for the `keep` setting, in the largest unit that represents it exactly.
 fn exact(age: Duration) -> String {
     let ms = milliseconds(age);
     let unit = [(86_400_000, "d"), (3_600_000, "h"), (1000, "s")]

@@ -1,62 +1,78 @@
-//! Answers the requests about the members of groups, and lists, describes and deletes groups.
+//! Handles the group membership APIs (`JoinGroup`, `SyncGroup`, `Heartbeat`, `LeaveGroup`), and lists, describes and
+//! deletes groups.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_wire::{CONSUMER, Code, Described, Joined, Joining, Member, Outcome, Refusal};
+use kafka_wire::{CONSUMER, Code, Described, Joined, Joining, Member, Outcome};
 use streams::{ForgetGroup, To};
 use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
 
 use crate::server::kafka::broker::{Caller, random};
 use crate::server::kafka::meetings::{self, expect_place, store, with_group, with_larger_group};
-use crate::server::kafka::membership::{bytes_of, rebalancing};
+use crate::server::kafka::membership::{ClientInfo, bytes_of, rebalancing};
 use crate::server::kafka::offsets::{ensure_not_of_others, of_storage};
 use crate::server::rights::Scope;
 
-/// How often a member that waits checks whether the others are still there.
+/// How often a pending `JoinGroup` or `SyncGroup` request checks the group's session and rebalance timeouts.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Returns the streams in which a group has an offset. It blocks the thread.
+/// Returns the topics in which a group has committed offsets, including those where the lookup fails. Blocks the
+/// thread.
 fn topics_of(caller: &Caller, group: &str) -> Vec<String> {
     let streams = &caller.broker.streams;
     let names = streams.named().into_iter().map(|stream| stream.name().to_owned());
     names.filter(|name| !matches!(streams.has_position(group, name), Ok(false))).collect()
 }
 
-/// Returns the groups with offsets that the caller may know of, in order. It blocks the thread.
+/// Returns the sorted ids of the groups with committed offsets that the client is authorized to see. Blocks the thread.
 fn stored(caller: &Caller) -> Vec<String> {
-    let (streams, rights) = (&caller.broker.streams, &caller.sender.rights);
-    let own: Vec<_> =
-        streams.named().into_iter().filter(|stream| rights.has_for(Scope::Read, stream.name())).collect();
-    let has_own =
-        |group: &str| own.iter().any(|stream| matches!(streams.has_position(group, stream.name()), Ok(true)));
-    streams.groups().into_iter().filter(|group| rights.has(Scope::Read) || has_own(group)).collect()
+    let streams = &caller.broker.streams;
+    let permissions = &caller.sender.rights;
+    let readable: Vec<_> = streams
+        .named()
+        .into_iter()
+        .filter(|stream| permissions.has_for(Scope::Read, stream.name()))
+        .collect();
+    let has_readable_offsets = |group: &str| {
+        readable.iter().any(|stream| matches!(streams.has_position(group, stream.name()), Ok(true)))
+    };
+    streams
+        .groups()
+        .into_iter()
+        .filter(|group| permissions.has(Scope::Read) || has_readable_offsets(group))
+        .collect()
 }
 
-/// Waits for the other members. If the same member asks again meanwhile, only that request gets the answer.
-async fn wait<T>(caller: &Caller, group: &str, mut answer: Receiver<Outcome<T>>) -> Outcome<T> {
+/// Waits for a delayed `JoinGroup` or `SyncGroup` response. If the member retries meanwhile, the retry gets the
+/// response, and this request fails with `RebalanceInProgress`.
+async fn wait<T>(caller: &Caller, group: &str, mut receiver: Receiver<Outcome<T>>) -> Outcome<T> {
     loop {
-        match timeout(LOOK_EVERY, &mut answer).await {
-            Ok(answer) => return answer.unwrap_or_else(|_| Err(rebalancing())),
+        match timeout(LOOK_EVERY, &mut receiver).await {
+            Ok(response) => return response.unwrap_or_else(|_| Err(rebalancing())),
             Err(_) => with_group(caller, group, |_, _| Ok(()))?,
         }
     }
 }
 
-pub(super) async fn join(caller: &Caller, joining: Joining) -> Outcome<Joined> {
-    let name = joining.member.group.clone();
+pub(super) async fn join(caller: &Caller, request: Joining) -> Outcome<Joined> {
+    let name = request.member.group.clone();
     expect_place(caller, &name)?;
     ensure_not_of_others(caller, &name).await?;
-    let client: String = caller.client.chars().take(100).collect();
-    let (id, from) = (format!("{client}-{:016x}", random()), (client, format!("/{}", caller.peer)));
-    let answer =
-        with_larger_group(caller, &name, bytes_of(&joining), |group, now| group.join(joining, id, from, now));
-    // A member that is not known joins anew by itself.
-    let told =
-        |refused: Refusal| if refused.code == Code::UnknownMemberId { refused } else { caller.told(refused) };
-    wait(caller, &name, answer.map_err(told)?).await
+    let client_id: String = caller.client.chars().take(100).collect();
+    let new_member_id = format!("{client_id}-{:016x}", random());
+    let client = ClientInfo { id: client_id, host: format!("/{}", caller.peer) };
+    let joined = with_larger_group(caller, &name, bytes_of(&request), |group, now| {
+        group.join(request, new_member_id, client, now)
+    });
+    match joined {
+        Ok(receiver) => wait(caller, &name, receiver).await,
+        // Not logged, because the client recovers by rejoining without a member id.
+        Err(error) if error.code == Code::UnknownMemberId => Err(error),
+        Err(error) => Err(caller.told(error)),
+    }
 }
 
 pub(super) async fn sync(
@@ -65,9 +81,9 @@ pub(super) async fn sync(
     assignments: Vec<(String, Bytes)>,
 ) -> Outcome<Bytes> {
     let bytes = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-    let answer =
+    let receiver =
         with_larger_group(caller, &member.group, bytes, |group, now| group.sync(member, assignments, now))?;
-    let assignment = wait(caller, &member.group, answer).await?;
+    let assignment = wait(caller, &member.group, receiver).await?;
     store(&caller.broker, &member.group).await;
     Ok(assignment)
 }
@@ -83,24 +99,24 @@ pub(super) async fn leave(
 ) -> Vec<(String, Option<String>, Outcome<()>)> {
     let leave = |(id, instance)| {
         let member = Member { id, instance, ..Member::default() };
-        let left = with_group(caller, name, |group, now| group.leave(&member, now));
-        (member.id, member.instance, left)
+        let result = with_group(caller, name, |group, now| group.leave(&member, now));
+        (member.id, member.instance, result)
     };
-    let left = members.into_iter().map(leave).collect();
+    let results = members.into_iter().map(leave).collect();
     store(&caller.broker, name).await;
-    left
+    results
 }
 
-/// It blocks the thread.
+/// Returns the id and protocol type of each group that the client is authorized to see. Blocks the thread.
 pub(super) fn list(caller: &Caller) -> Outcome<Vec<(String, String)>> {
     caller.expect(Scope::Read, Code::GroupAuthorizationFailed)?;
-    let mut all: BTreeMap<_, _> =
+    let mut groups: BTreeMap<_, _> =
         stored(caller).into_iter().map(|name| (name, CONSUMER.to_owned())).collect();
-    all.extend(meetings::list(caller));
-    Ok(all.into_iter().collect())
+    groups.extend(meetings::list(caller));
+    Ok(groups.into_iter().collect())
 }
 
-/// It blocks the thread.
+/// Handles `DescribeGroups`. Blocks the thread.
 pub(super) fn describe(caller: &Caller, mut names: Vec<String>) -> Vec<(String, Outcome<Described>)> {
     let stored = stored(caller);
     let describe = |name: String| {
@@ -113,19 +129,19 @@ pub(super) fn describe(caller: &Caller, mut names: Vec<String>) -> Vec<(String, 
         });
         (name, described)
     };
-    // A short request must not make the response repeat a large group.
+    // Deduplicate the group ids, so that a small request cannot amplify into many copies of a large group.
     let mut seen = std::collections::HashSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names.into_iter().map(describe).collect()
 }
 
 pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Vec<(String, Outcome<()>)> {
-    let mut outcomes = Vec::new();
+    let mut results = Vec::new();
     for name in names {
-        let removed = delete_one(caller, &name).await;
-        outcomes.push((name, removed));
+        let result = delete_one(caller, &name).await;
+        results.push((name, result));
     }
-    outcomes
+    results
 }
 
 async fn delete_one(caller: &Caller, name: &str) -> Outcome<()> {
@@ -143,11 +159,11 @@ async fn delete_one(caller: &Caller, name: &str) -> Outcome<()> {
     if !with_group(caller, name, |group, _| Ok(group.is_empty()))? {
         return Err(Code::NonEmptyGroup.because("the group has members"));
     }
-    if !caller
+    let existed = caller
         .change(To::All, ForgetGroup(name.to_owned()))
         .await
-        .map_err(|error| of_storage(caller, error))?
-    {
+        .map_err(|error| of_storage(caller, error))?;
+    if !existed {
         return Err(Code::GroupIdNotFound.because("there is no such group"));
     }
     caller.tell_removed(&format!("the group {name:?}"));

@@ -1,4 +1,5 @@
-//! `Meetings`: the groups that have members. Each is stored when it changes, so its members need not notice a restart.
+//! The group coordinator: tracks all groups that have members. Membership is persisted on change, so a server restart
+//! does not force a rebalance.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -15,18 +16,18 @@ use crate::server::kafka::broker::{Broker, Caller};
 use crate::server::kafka::membership::{Group, Stored};
 use crate::server::rights::{Rights, Scope};
 
-/// The most groups with members.
+/// The maximum number of groups with members.
 const GROUPS_MAX: usize = 10_000;
 
 const NAME_BYTES_MAX: usize = 1024;
 
-/// How often silent members are looked for, and a group is stored again after a failure.
+/// How often the background task expires members and retries failed writes of group state.
 const TEND_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Meetings {
     all: Mutex<All>,
-    /// The writes of one group take turns, so that the last one has its latest state. Groups share these few locks.
+    /// Striped locks that serialize the writes of each group, so that the last write has the latest state.
     turns: [tokio::sync::Mutex<()>; 16],
     hasher: RandomState,
 }
@@ -34,20 +35,21 @@ pub(super) struct Meetings {
 #[derive(Debug, Default)]
 struct All {
     groups: HashMap<String, Meeting>,
-    /// The groups whose files are out of date.
+    /// The groups with changes that have not been persisted yet.
     unstored: BTreeSet<String>,
 }
 
-/// A group while it has members.
+/// A group that has members, with its authorization data and its memory reservation.
 #[derive(Debug)]
 struct Meeting {
     group: Group,
-    /// The streams that its first member may read. Members see each other's topics and assign them, so another one has to read
-    /// the same, or all.
+    /// The stream patterns that the first member may read. Members see and assign each other's topics, so other clients
+    /// need the same patterns, or read access to all streams.
     patterns: BTreeSet<String>,
     memory: Share,
 }
 
+/// The persisted form of a group.
 #[derive(Serialize, Deserialize)]
 struct File {
     name: String,
@@ -55,27 +57,30 @@ struct File {
     group: Stored,
 }
 
-fn patterns_of(rights: &Rights) -> BTreeSet<String> {
-    rights.patterns(Scope::Read).map(str::to_owned).collect()
+fn patterns_of(permissions: &Rights) -> BTreeSet<String> {
+    permissions.patterns(Scope::Read).map(str::to_owned).collect()
 }
 
 impl Meeting {
-    fn is_open_to(&self, rights: &Rights) -> bool {
-        rights.has(Scope::Read) || patterns_of(rights) == self.patterns
+    fn is_open_to(&self, permissions: &Rights) -> bool {
+        permissions.has(Scope::Read) || patterns_of(permissions) == self.patterns
     }
 }
 
 impl All {
-    /// Removes the members that have gone silent, and the groups that have no other.
+    /// Removes timed-out members, and then the groups that have become empty.
     fn forget_silent(&mut self, now: Duration) {
-        self.groups.retain(|name, meeting| {
-            meeting.group.advance(now);
-            self.unstored.extend(meeting.group.take_change().then(|| name.clone()));
-            !meeting.group.is_empty()
+        self.groups.retain(|name, entry| {
+            entry.group.advance(now);
+            if entry.group.take_change() {
+                self.unstored.insert(name.clone());
+            }
+            !entry.group.is_empty()
         });
     }
 }
 
+/// Fails unless the client may use groups and the group id has a valid length.
 pub(super) fn expect_welcome(caller: &Caller, group: &str) -> Outcome<()> {
     caller.expect(Scope::Read, Code::GroupAuthorizationFailed)?;
     if (1..=NAME_BYTES_MAX).contains(&group.len()) {
@@ -85,21 +90,22 @@ pub(super) fn expect_welcome(caller: &Caller, group: &str) -> Outcome<()> {
         .told(Code::InvalidGroupId.because(format!("the name of a group has 1 to {NAME_BYTES_MAX} bytes"))))
 }
 
-/// Fails if the group would be one too many.
+/// Fails if creating this group would exceed the limit on groups with members.
 pub(super) fn expect_place(caller: &Caller, name: &str) -> Outcome<()> {
-    let mut all = locked(&caller.broker.meetings.all);
-    if all.groups.len() >= GROUPS_MAX {
-        all.forget_silent(Clock::system().monotonic());
+    let mut state = locked(&caller.broker.meetings.all);
+    if state.groups.len() >= GROUPS_MAX {
+        state.forget_silent(Clock::system().monotonic());
     }
-    if all.groups.len() >= GROUPS_MAX && !all.groups.contains_key(name) {
-        drop(all);
+    if state.groups.len() >= GROUPS_MAX && !state.groups.contains_key(name) {
+        drop(state);
         return Err(caller
             .told(Code::GroupMaxSizeReached.because(format!("{GROUPS_MAX} groups have members already"))));
     }
     Ok(())
 }
 
-/// Does work on a group as it is now. A group without members is not kept.
+/// Runs `work` on a group under the coordinator's lock, after expiring its timed-out members. The group is created on
+/// demand, and dropped if it ends up empty.
 pub(super) fn with_group<T>(
     caller: &Caller,
     name: &str,
@@ -108,7 +114,7 @@ pub(super) fn with_group<T>(
     with_larger_group(caller, name, 0, work)
 }
 
-/// The same for work that may add so many bytes to the group.
+/// Like `with_group`, but first reserves memory for `work` to grow the group by `bytes`.
 pub(super) fn with_larger_group<T>(
     caller: &Caller,
     name: &str,
@@ -116,78 +122,86 @@ pub(super) fn with_larger_group<T>(
     work: impl FnOnce(&mut Group, Duration) -> Outcome<T>,
 ) -> Outcome<T> {
     expect_welcome(caller, name)?;
-    let (room, rights) = (&caller.broker.daemon.budget.clients, &caller.sender.rights);
-    let (now, mut all) = (Clock::system().monotonic(), locked(&caller.broker.meetings.all));
-    let mut known = all.groups.remove(name);
-    if let Some(meeting) = &mut known {
-        meeting.group.advance(now);
-        all.unstored.extend(meeting.group.take_change().then(|| name.to_owned()));
+    let pool = &caller.broker.daemon.budget.clients;
+    let permissions = &caller.sender.rights;
+    let now = Clock::system().monotonic();
+    let mut state = locked(&caller.broker.meetings.all);
+    let mut existing = state.groups.remove(name);
+    if let Some(entry) = &mut existing {
+        entry.group.advance(now);
+        if entry.group.take_change() {
+            state.unstored.insert(name.to_owned());
+        }
     }
-    let new = || Meeting { group: Group::default(), patterns: patterns_of(rights), memory: Share::default() };
-    let mut meeting = known.filter(|meeting| !meeting.group.is_empty()).unwrap_or_else(new);
-    let mut has_room = || bytes == 0 || room.try_grow(&mut meeting.memory, meeting.group.bytes() + bytes);
-    let has_room = has_room() || {
-        all.forget_silent(now);
-        has_room()
-    };
-    let done = if !meeting.is_open_to(rights) {
+    let new_entry =
+        || Meeting { group: Group::default(), patterns: patterns_of(permissions), memory: Share::default() };
+    let mut entry = existing.filter(|entry| !entry.group.is_empty()).unwrap_or_else(new_entry);
+    let mut try_reserve = || bytes == 0 || pool.try_grow(&mut entry.memory, entry.group.bytes() + bytes);
+    let mut has_memory = try_reserve();
+    if !has_memory {
+        state.forget_silent(now);
+        has_memory = try_reserve();
+    }
+    let result = if !entry.is_open_to(permissions) {
         Err(caller.told(
             Code::GroupAuthorizationFailed
                 .because(format!("the members of the group {name:?} may read other streams")),
         ))
-    } else if has_room {
-        work(&mut meeting.group, now)
+    } else if has_memory {
+        work(&mut entry.group, now)
     } else {
         Err(caller.told(
             Code::CoordinatorNotAvailable
                 .because("the members of groups take all memory that there is for them"),
         ))
     };
-    all.unstored.extend(meeting.group.take_change().then(|| name.to_owned()));
-    if !meeting.group.is_empty() {
-        meeting.memory.shrink(meeting.group.bytes());
-        caller.broker.streams.keep_group(name);
-        all.groups.insert(name.to_owned(), meeting);
+    if entry.group.take_change() {
+        state.unstored.insert(name.to_owned());
     }
-    done
+    if !entry.group.is_empty() {
+        entry.memory.shrink(entry.group.bytes());
+        caller.broker.streams.keep_group(name);
+        state.groups.insert(name.to_owned(), entry);
+    }
+    result
 }
 
-/// Returns the name and the kind of each group whose members the caller may know of.
+/// Returns the id and protocol type of each group with members that the client is authorized to see.
 pub(super) fn list(caller: &Caller) -> Vec<(String, String)> {
-    let mut all = locked(&caller.broker.meetings.all);
-    all.forget_silent(Clock::system().monotonic());
-    let open = all.groups.iter().filter(|(_, meeting)| meeting.is_open_to(&caller.sender.rights));
-    open.map(|(name, meeting)| (name.clone(), meeting.group.describe().kind)).collect()
+    let mut state = locked(&caller.broker.meetings.all);
+    state.forget_silent(Clock::system().monotonic());
+    let visible = state.groups.iter().filter(|(_, entry)| entry.is_open_to(&caller.sender.rights));
+    visible.map(|(name, entry)| (name.clone(), entry.group.describe().kind)).collect()
 }
 
-/// Returns when the file of a group has its present state. If that fails, the group goes on, and would only join again after a restart.
+/// Persists a group's membership if it has changed. A failed write is retried in the background. The group keeps
+/// working meanwhile, and would at worst rebalance after a restart.
 pub(super) async fn store(broker: &Broker, name: &str) {
-    let Meetings { all, turns, hasher } = &broker.meetings;
-    let Some(turn) = turns.get(usize::from(hasher.hash_one(name).to_le_bytes()[0]) % turns.len()) else {
-        return;
-    };
-    let _turn = turn.lock().await;
+    let coordinator = &broker.meetings;
+    let stripe = usize::from(coordinator.hasher.hash_one(name).to_le_bytes()[0]) % coordinator.turns.len();
+    let Some(write_lock) = coordinator.turns.get(stripe) else { return };
+    let _write_guard = write_lock.lock().await;
     let file = {
-        let mut all = locked(all);
-        if !all.unstored.remove(name) {
+        let mut state = locked(&coordinator.all);
+        if !state.unstored.remove(name) {
             return;
         }
-        let file = |meeting: &Meeting| {
+        let to_file = |entry: &Meeting| {
             Some(File {
                 name: name.to_owned(),
-                patterns: meeting.patterns.clone(),
-                group: meeting.group.stored()?,
+                patterns: entry.patterns.clone(),
+                group: entry.group.stored()?,
             })
         };
-        all.groups.get(name).and_then(file)
+        state.groups.get(name).and_then(to_file)
     };
     let bytes = file.and_then(|file| serde_json::to_vec(&file).ok());
     if broker.streams.change(To::All, StoreMembers(name.to_owned(), bytes)).await.is_err() {
-        locked(all).unstored.insert(name.to_owned());
+        locked(&coordinator.all).unstored.insert(name.to_owned());
     }
 }
 
-/// Takes the stored groups. Each member has its whole session from now on to show that it is still there.
+/// Loads the persisted groups at startup. Each member's session timeout starts again from now.
 pub(super) async fn load(broker: &Arc<Broker>) {
     let broker = Arc::clone(broker);
     let load = move || {
@@ -195,30 +209,31 @@ pub(super) async fn load(broker: &Arc<Broker>) {
         for File { name, patterns, group } in
             broker.streams.stored_members().iter().flat_map(|bytes| serde_json::from_slice(bytes))
         {
-            let mut meeting =
+            let mut entry =
                 Meeting { group: Group::restored(&name, group, now), patterns, memory: Share::default() };
-            let has_room = broker.daemon.budget.clients.try_grow(&mut meeting.memory, meeting.group.bytes());
-            let mut all = locked(&broker.meetings.all);
-            if has_room {
-                all.groups.insert(name, meeting);
+            let has_memory = broker.daemon.budget.clients.try_grow(&mut entry.memory, entry.group.bytes());
+            let mut state = locked(&broker.meetings.all);
+            if has_memory {
+                state.groups.insert(name, entry);
             } else {
-                all.unstored.insert(name);
+                state.unstored.insert(name);
             }
         }
     };
-    let _has_crashed = tokio::task::spawn_blocking(load).await;
+    let _panicked = tokio::task::spawn_blocking(load).await;
 }
 
-/// Keeps the files of the groups up to date while no member asks for anything. It never ends.
+/// The coordinator's background task: periodically expires members and persists changed groups, even without requests.
+/// Never returns.
 pub(super) async fn tend(broker: &Broker) {
     loop {
         tokio::time::sleep(TEND_EVERY).await;
-        let unstored = {
-            let mut all = locked(&broker.meetings.all);
-            all.forget_silent(Clock::system().monotonic());
-            all.unstored.clone()
+        let dirty = {
+            let mut state = locked(&broker.meetings.all);
+            state.forget_silent(Clock::system().monotonic());
+            state.unstored.clone()
         };
-        for name in unstored {
+        for name in dirty {
             store(broker, &name).await;
         }
     }

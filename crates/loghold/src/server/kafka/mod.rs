@@ -1,5 +1,5 @@
-//! The listener for Kafka's clients. It translates their requests into calls of the named streams: a topic is a stream, and
-//! its partitions share the stream's log.
+//! The Kafka listener, which translates Kafka requests into operations on named streams. A topic is a stream, and all
+//! of its partitions share the stream's log.
 
 mod broker;
 mod configs;
@@ -27,46 +27,50 @@ use crate::process::stop_signal::end_of;
 use crate::server::daemon::Daemon;
 use crate::server::kafka::broker::Broker;
 
-/// The most connections at the same time, if the process may have enough files.
+/// The maximum number of concurrent connections, unless the file descriptor limit is lower.
 const CONNECTIONS_MAX: usize = 4096;
 
-/// When all places are taken, a connection that has been silent for this long loses its own. Heartbeats come more often.
+/// At the connection limit, a connection that has been idle this long can be evicted. Consumers send heartbeats more
+/// often.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
-/// The pause before the next connection is accepted, if the process had no room for one.
+/// The backoff after a failed `accept`, such as when the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the responses to records that are being written may take after the daemon was told to stop.
+/// How long shutdown waits for the responses to in-flight produce requests.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-/// Answers Kafka's clients until the daemon stops.
-pub(super) async fn serve(daemon: &Arc<Daemon>, listener: Option<TcpListener>) {
-    let Some(listener) = listener.filter(|_| daemon.streams.site().is_some()) else { return };
-    // These connections have smaller buffers than those of HTTP.
-    let (broker, mut places) =
-        (Arc::new(Broker::new(daemon)), Places::new(CONNECTIONS_MAX.min(2 * daemon.budget.connections)));
+/// Serves Kafka clients until the server shuts down.
+pub(super) async fn serve(server: &Arc<Daemon>, listener: Option<TcpListener>) {
+    let Some(listener) = listener else { return };
+    if server.streams.site().is_none() {
+        return;
+    }
+    let broker = Arc::new(Broker::new(server));
+    // Kafka connections have smaller buffers than HTTP connections, so twice as many fit the budget.
+    let mut connections = Places::new(CONNECTIONS_MAX.min(2 * server.budget.connections));
     meetings::load(&broker).await;
     tokio::select! {
-        () = end_of(daemon.running()) => {}
-        () = accept(&broker, &listener, &mut places) => {}
+        () = end_of(server.running()) => {}
+        () = accept(&broker, &listener, &mut connections) => {}
         () = meetings::tend(&broker) => {}
     }
     drop(listener);
-    let _too_slow = timeout(DRAIN_MAX, places.until_empty()).await;
+    let _timed_out = timeout(DRAIN_MAX, connections.until_empty()).await;
 }
 
-async fn accept(broker: &Arc<Broker>, listener: &TcpListener, places: &mut Places) {
-    let connections_max = places.count_max();
+async fn accept(broker: &Arc<Broker>, listener: &TcpListener, connections: &mut Places) {
+    let connections_max = connections.count_max();
     loop {
         match listener.accept().await {
-            Ok(_) if !places.make_room(SILENCE_MIN) => {
+            Ok(_) if !connections.make_room(SILENCE_MIN) => {
                 broker.say(format!(
                     "a Kafka client was turned away, because {connections_max} are connected already"
                 ));
             }
             Ok((socket, _)) => {
-                let seat = Seat::default();
-                places.spawn(seat.clone(), connection::serve(Arc::clone(broker), socket, seat));
+                let slot = Seat::default();
+                connections.spawn(slot.clone(), connection::serve(Arc::clone(broker), socket, slot));
             }
             Err(_) => sleep(PAUSE).await,
         }

@@ -1,7 +1,7 @@
-//! Commits, returns and removes the offsets of a group.
+//! Handles `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
 use futures_util::future::join_all;
-use kafka_wire::{Code, Committing, Member, Outcome, Refusal, Response, Topics};
+use kafka_wire::{Code, CommittedOffset, Committing, Member, Outcome, Refusal, Response, Topics};
 use streams::{CommitGroup, Error, GroupCommitted, GroupPosition, Offset, Offsets, To};
 
 use crate::server::kafka::broker::{Caller, refusal};
@@ -9,38 +9,40 @@ use crate::server::kafka::meetings::{expect_welcome, with_group};
 use crate::server::kafka::positions::EARLIEST;
 use crate::server::rights::Scope;
 
-/// How many topics of one request are committed at a time.
+/// The maximum number of topics of one request that are committed concurrently.
 const COMMITS_MAX: usize = 256;
 
-/// The text of a commit has at most so many bytes, as in Kafka.
+/// The size limit for the metadata string of a commit, the same as Kafka's default.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// Clients read this as the lack of an offset. They commit it, or [`EARLIEST`], to reset a group.
+/// Means "no committed offset". Clients commit this value, or [`EARLIEST`], to reset a group.
 const NO_OFFSET: i64 = -1;
 
-/// Returns a failure of the disk as one that the clients of a group wait for.
+/// Maps a stream error to an error of the group APIs, and logs it. Storage errors become `CoordinatorNotAvailable`,
+/// which clients retry.
 pub(super) fn of_storage(caller: &Caller, error: Error) -> Refusal {
-    let refused = refusal(error);
-    caller.told(match refused.code {
-        Code::KafkaStorageError => Code::CoordinatorNotAvailable.because(refused.why),
-        Code::MessageTooLarge => Code::PolicyViolation.because(refused.why),
-        _ => refused,
+    let error = refusal(error);
+    caller.told(match error.code {
+        Code::KafkaStorageError => Code::CoordinatorNotAvailable.because(error.why),
+        Code::MessageTooLarge => Code::PolicyViolation.because(error.why),
+        _ => error,
     })
 }
 
+/// Fails if the group has committed offsets only in topics that the client may not read, and so belongs to another tenant.
 pub(super) async fn ensure_not_of_others(caller: &Caller, group: &str) -> Outcome<()> {
     if caller.sender.rights.has(Scope::Read) {
         return Ok(());
     }
     let consumer = streams::consumer_of(group);
-    if caller
+    let is_foreign = caller
         .in_thread(move |caller| caller.sender.rights.is_group_of_others(&caller.broker.streams, &consumer))
-        .await
-    {
-        let why = format!(
+        .await;
+    if is_foreign {
+        let message = format!(
             "the group {group:?} has offsets only in streams that this token may not read: choose another name"
         );
-        return Err(caller.told(Code::GroupAuthorizationFailed.because(why)));
+        return Err(caller.told(Code::GroupAuthorizationFailed.because(message)));
     }
     Ok(())
 }
@@ -56,16 +58,19 @@ pub(super) async fn commit(
 }
 
 pub(super) async fn delete(caller: &Caller, group: &str, topics: Topics<()>) -> Outcome<Topics<Outcome<()>>> {
-    let (has_members, read) = with_group(caller, group, |group, _| Ok((!group.is_empty(), group.topics())))?;
-    let read = read.ok_or_else(|| Code::NonEmptyGroup.because("the group has members"))?;
+    let (has_members, subscribed) =
+        with_group(caller, group, |group, _| Ok((!group.is_empty(), group.topics())))?;
+    let subscribed = subscribed.ok_or_else(|| Code::NonEmptyGroup.because("the group has members"))?;
     if !has_members && !caller.broker.streams.groups().iter().any(|known| known == group) {
         return Err(Code::GroupIdNotFound.because("there is no such group"));
     }
-    let none = |(number, ())| (number, Committing { offset: NO_OFFSET, epoch: None, text: String::new() });
-    let offsets =
-        topics.into_iter().map(|(topic, parts)| (topic, parts.into_iter().map(none).collect())).collect();
+    let to_reset = |(index, ())| (index, Committing { offset: NO_OFFSET, epoch: None, text: String::new() });
+    let offsets = topics
+        .into_iter()
+        .map(|(topic, partitions)| (topic, partitions.into_iter().map(to_reset).collect()))
+        .collect();
     let allowed = |topic: &str| {
-        if read.contains(topic) {
+        if subscribed.contains(topic) {
             Err(Code::GroupSubscribedToTopic.because("a member of the group reads this topic"))
         } else {
             Ok(())
@@ -74,22 +79,23 @@ pub(super) async fn delete(caller: &Caller, group: &str, topics: Topics<()>) -> 
     Ok(commit_all(caller, group, offsets, allowed).await)
 }
 
-/// The topics are committed side by side, so that all of them share one wait for the bucket.
+/// Commits the topics concurrently, so that they share one wait for replication to the bucket.
 async fn commit_all(
     caller: &Caller,
     group: &str,
     offsets: Topics<Committing>,
     allowed: impl Fn(&str) -> Outcome<()>,
 ) -> Topics<Outcome<()>> {
-    let (mut topics, mut left) = (Vec::new(), offsets.into_iter().peekable());
-    while left.peek().is_some() {
-        let some = left
+    let mut results = Vec::new();
+    let mut remaining = offsets.into_iter().peekable();
+    while remaining.peek().is_some() {
+        let commits = remaining
             .by_ref()
             .take(COMMITS_MAX)
-            .map(|(topic, parts)| commit_topic(caller, group, allowed(&topic), topic, parts));
-        topics.extend(join_all(some.collect::<Vec<_>>()).await);
+            .map(|(topic, partitions)| commit_topic(caller, group, allowed(&topic), topic, partitions));
+        results.extend(join_all(commits.collect::<Vec<_>>()).await);
     }
-    topics
+    results
 }
 
 async fn commit_topic(
@@ -97,26 +103,34 @@ async fn commit_topic(
     group: &str,
     allowed: Outcome<()>,
     topic: String,
-    parts: Vec<(i32, Committing)>,
+    partitions: Vec<(i32, Committing)>,
 ) -> (String, Vec<(i32, Outcome<()>)>) {
-    let (stream, mut offsets) = (allowed.and_then(|()| caller.stream_to_read(&topic)), Vec::new());
-    let mut check = |number, commit| {
+    let stream = allowed.and_then(|()| caller.stream_to_read(&topic));
+    let validate = |index, commit| {
         let stream = stream.as_ref().map_err(Refusal::clone)?;
-        let partition = caller.partition_among(stream, stream.partitions(), number)?;
-        offset_of(partition, commit)
-            .map(|offset| offsets.push(offset))
-            .map_err(|refused| caller.told(refused))
+        let partition = caller.partition_among(stream, stream.partitions(), index)?;
+        offset_of(partition, commit).map_err(|error| caller.told(error))
     };
-    let mut outcomes: Vec<_> =
-        parts.into_iter().map(|(number, commit)| (number, check(number, commit))).collect();
-    if offsets.is_empty() {
-        return (topic, outcomes);
+    let mut offsets = Vec::new();
+    let mut results = Vec::new();
+    for (index, commit) in partitions {
+        match validate(index, commit) {
+            Ok(offset) => {
+                offsets.push(offset);
+                results.push((index, Ok(())));
+            }
+            Err(error) => results.push((index, Err(error))),
+        }
     }
-    let sent = outcomes.iter_mut().map(|(_, outcome)| outcome).filter(|outcome| outcome.is_ok());
+    if offsets.is_empty() {
+        return (topic, results);
+    }
+    let submitted = results.iter_mut().map(|(_, result)| result).filter(|result| result.is_ok());
     match caller.change(To::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
         Ok(GroupCommitted { outcomes: stored, has_position }) => {
-            sent.zip(stored)
-                .for_each(|(outcome, stored)| *outcome = stored.map_err(|error| of_storage(caller, error)));
+            for (result, stored) in submitted.zip(stored) {
+                *result = stored.map_err(|error| of_storage(caller, error));
+            }
             match has_position {
                 [true, false] => {
                     caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
@@ -129,11 +143,13 @@ async fn commit_topic(
             }
         }
         Err(error) => {
-            let refused = of_storage(caller, error);
-            sent.for_each(|outcome| *outcome = Err(refused.clone()));
+            let error = of_storage(caller, error);
+            for result in submitted {
+                *result = Err(error.clone());
+            }
         }
     }
-    (topic, outcomes)
+    (topic, results)
 }
 
 fn offset_of(partition: u32, Committing { offset, epoch, text }: Committing) -> Outcome<Offset> {
@@ -147,58 +163,59 @@ fn offset_of(partition: u32, Committing { offset, epoch, text }: Committing) -> 
         ..EARLIEST => return Err(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))),
         offset => GroupPosition::Before(offset.unsigned_abs()),
     };
-    // No record has the epoch 0, and some clients send it when they know none.
+    // No record has leader epoch 0, and some clients send 0 for "unknown".
     Ok(Offset { partition, position, epoch: epoch.filter(|epoch| *epoch > 0), text })
 }
 
-/// Returns the offsets of a group in these topics, or in all in which it has one. It blocks the thread.
+/// Handles `OffsetFetch` for the given topics, or for all topics in which the group has offsets. Blocks the thread.
 pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>) -> Response {
-    let (streams, mut all) = (&caller.broker.streams, expect_welcome(caller, group));
-    let mut read = |topic: &str| {
-        all.clone().and_then(|()| caller.expect_for(Scope::Read, topic))?;
+    let streams = &caller.broker.streams;
+    let mut status = expect_welcome(caller, group);
+    let mut read_offsets = |topic: &str| -> Outcome<Offsets> {
+        status.clone()?;
+        caller.expect_for(Scope::Read, topic)?;
         match streams.find(topic).and_then(|stream| stream.offsets_of(group)) {
             Ok(offsets) => Ok(offsets),
             Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(Offsets::new()),
-            // If the client took this for no offset, it would skip records or repeat them.
+            // Fail the whole request. A client that mistook this for "no offset" would skip or reprocess records.
             Err(error) => {
-                all = Err(of_storage(caller, error));
-                all.clone().map(|()| Offsets::new())
+                let error = of_storage(caller, error);
+                status = Err(error.clone());
+                Err(error)
             }
         }
     };
-    let found = |(offset, text): (u64, String)| (offset.cast_signed(), text);
-    let offsets = if let Some(topics) = topics {
+    let mut results = Vec::new();
+    if let Some(topics) = topics {
         let mut seen = std::collections::HashSet::new();
-        let of_topic = |(topic, mut parts): (String, Vec<(i32, ())>)| {
-            // A short request must not make the response repeat long texts.
-            parts.retain(|(number, ())| seen.insert((topic.clone(), *number)));
-            let offsets = read(&topic);
-            let one = |number: i32| {
-                let own = u32::try_from(number)
-                    .ok()
-                    .and_then(|number| offsets.as_ref().ok()?.get(&number).cloned());
-                offsets
-                    .as_ref()
-                    .map(|_| own.map_or((NO_OFFSET, String::new()), found))
-                    .map_err(Refusal::clone)
+        for (topic, mut partitions) in topics {
+            // Deduplicate the partitions, so that a small request cannot amplify into many copies of long metadata.
+            partitions.retain(|(index, ())| seen.insert((topic.clone(), *index)));
+            let offsets = read_offsets(&topic);
+            let lookup = |index: i32| -> Outcome<CommittedOffset> {
+                let offsets = offsets.as_ref().map_err(Refusal::clone)?;
+                Ok(match u32::try_from(index).ok().and_then(|partition| offsets.get(&partition)) {
+                    Some((offset, metadata)) => {
+                        CommittedOffset { offset: offset.cast_signed(), metadata: metadata.clone() }
+                    }
+                    None => CommittedOffset { offset: NO_OFFSET, metadata: String::new() },
+                })
             };
-            let parts = parts.into_iter().map(|(number, ())| (number, one(number))).collect();
-            (topic, parts)
-        };
-        topics.into_iter().map(of_topic).collect()
+            let partitions = partitions.into_iter().map(|(index, ())| (index, lookup(index))).collect();
+            results.push((topic, partitions));
+        }
     } else {
-        let own = streams
-            .named()
-            .into_iter()
-            .filter(|stream| caller.sender.rights.has_for(Scope::Read, stream.name()));
-        let of_stream = |stream: streams::Stream| {
-            let offsets = read(stream.name()).ok().filter(|offsets| !offsets.is_empty())?;
-            Some((
-                stream.name().to_owned(),
-                offsets.into_iter().map(|(number, own)| (number.cast_signed(), Ok(found(own)))).collect(),
-            ))
-        };
-        own.filter_map(of_stream).collect()
-    };
-    Response::OffsetFetch { all, offsets }
+        for stream in streams.named() {
+            if caller.sender.rights.has_for(Scope::Read, stream.name())
+                && let Ok(offsets) = read_offsets(stream.name())
+                && !offsets.is_empty()
+            {
+                let partitions = offsets.into_iter().map(|(partition, (offset, metadata))| {
+                    (partition.cast_signed(), Ok(CommittedOffset { offset: offset.cast_signed(), metadata }))
+                });
+                results.push((stream.name().to_owned(), partitions.collect()));
+            }
+        }
+    }
+    Response::OffsetFetch { all: status, offsets: results }
 }

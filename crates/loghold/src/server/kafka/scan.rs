@@ -1,4 +1,4 @@
-//! Reads the log of one topic once, for all partitions that a consumer has asked for.
+//! Fills a Fetch response for all requested partitions of a topic in a single pass over the topic's log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,32 +13,32 @@ use streams::{Epochs, ErasedRecords, Mark, Topic};
 
 use crate::server::kafka::broker::refusal;
 
-/// The log reads about so many bytes at a time, or one longer record.
+/// The approximate size of one read from the log. A larger record is read whole.
 const RUN_BYTES: usize = 256 << 10;
 
-/// A response that has records ends when so many bytes of other partitions have been passed over.
+/// Once a response has records, the scan stops after skipping this many bytes of unrequested or erased records.
 const PASSED_BYTES_MAX: usize = 32 << 20;
 
-/// A response while it is made.
+/// Tracks the size and the memory of a Fetch response while it is being built.
 pub(super) struct Filling {
     room: Room,
     pub(super) share: Share,
     bytes_max: usize,
     pub(super) written: usize,
     passed: usize,
-    /// The memory that it has asked for in vain. It ends there.
+    /// The size of a memory reservation that failed and thereby ended the scan.
     pub(super) lacks: Option<usize>,
-    /// Whether records were left out, so that waiting for more would be in vain.
+    /// Whether available records were left out, in which case the fetch should not wait for more.
     pub(super) is_cut: bool,
     is_full: bool,
 }
 
-/// What a response has of one partition.
+/// The read position and the output of one partition in a Fetch response.
 pub(super) struct Part {
     pub(super) partition: u32,
-    /// The offsets that the consumer has yet to get.
+    /// The offsets that remain to be read.
     pub(super) left: Range<u64>,
-    /// None of their records comes before this place.
+    /// The log position to read from. All remaining records of the partition are at or after it.
     pub(super) from: Arc<Mark>,
     bytes_max: usize,
     pub(super) writer: BatchWriter,
@@ -47,10 +47,10 @@ pub(super) struct Part {
 }
 
 impl Filling {
-    pub(super) fn new(room: &Room, share: Share, bytes_max: usize) -> Filling {
+    pub(super) fn new(pool: &Room, reservation: Share, bytes_max: usize) -> Filling {
         Filling {
-            room: room.clone(),
-            share,
+            room: pool.clone(),
+            share: reservation,
             bytes_max,
             written: 0,
             passed: 0,
@@ -60,46 +60,52 @@ impl Filling {
         }
     }
 
-    /// Takes what is needed to go on with a record of this length. The record is in memory three times, and the response twice.
+    /// Reserves the memory to read a record of `len` bytes. Returns false if the response is full or the memory is not
+    /// available. The record is in memory three times, and the response twice.
     fn may_read(&mut self, len: usize) -> bool {
         let bytes = 2 * self.written + 3 * len.max(RUN_BYTES);
         self.is_full |= self.written > 0
             && (self.written + len > self.bytes_max + RUN_BYTES || self.passed > PASSED_BYTES_MAX);
         if !self.is_full && !self.room.try_grow(&mut self.share, bytes) {
-            (self.lacks, self.is_full) = (Some(bytes), true);
+            self.lacks = Some(bytes);
+            self.is_full = true;
         }
         self.is_cut |= self.is_full;
         !self.is_full
     }
 
-    /// The first record of a response is sent however large it is, because its consumer could never get past it otherwise.
-    fn add(&mut self, part: &mut Part, (offset, epoch): (u64, i32), record: RecordRef<'_>) -> bool {
-        let before = part.writer.len();
-        let own_max = before + self.bytes_max.saturating_sub(self.written);
-        let bytes_max = if self.written == 0 { usize::MAX } else { own_max.min(part.bytes_max) };
-        let is_same_epoch = part.writer.is_empty() || part.writer.epoch == epoch;
-        if !(is_same_epoch && part.writer.push(offset.cast_signed(), &as_sent(record), bytes_max)) {
-            (self.is_cut, self.is_full) =
-                (true, self.is_full || (is_same_epoch && own_max <= part.bytes_max));
+    /// Adds a record to a partition's batch. Returns false if it does not fit or has another leader epoch. The first
+    /// record of a response ignores the size limits, because the consumer could otherwise never get past it.
+    fn add(&mut self, cursor: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
+        let previous_len = cursor.writer.len();
+        let response_limit = previous_len + self.bytes_max.saturating_sub(self.written);
+        let bytes_max = if self.written == 0 { usize::MAX } else { response_limit.min(cursor.bytes_max) };
+        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.epoch == epoch;
+        if !(is_same_epoch && cursor.writer.push(offset.cast_signed(), &as_sent(record), bytes_max)) {
+            self.is_cut = true;
+            self.is_full |= is_same_epoch && response_limit <= cursor.bytes_max;
             return false;
         }
-        (part.writer.epoch, part.left.start) = (epoch, offset + 1);
-        self.written += part.writer.len() - before;
+        cursor.writer.epoch = epoch;
+        cursor.left.start = offset + 1;
+        self.written += cursor.writer.len() - previous_len;
         true
     }
 
-    /// Covers the offset of an erased record, as compaction does in Kafka, so that the consumer moves past it.
-    fn skip(&mut self, part: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
-        let is_same_epoch = part.writer.is_empty() || part.writer.epoch == epoch;
-        // A batch begins at a record if there is one, because some clients fail at an empty batch.
-        let is_covered = !part.writer.is_empty() || offset + 1 == part.left.end;
-        if is_covered && !(is_same_epoch && part.writer.skip(offset.cast_signed())) {
+    /// Leaves an offset gap for an erased record, as Kafka's log compaction does, so that the consumer advances past
+    /// it.
+    fn skip(&mut self, cursor: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
+        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.epoch == epoch;
+        // Start a batch with a gap only if no offsets follow, because some clients fail on empty batches.
+        let is_covered = !cursor.writer.is_empty() || offset + 1 == cursor.left.end;
+        if is_covered && !(is_same_epoch && cursor.writer.skip(offset.cast_signed())) {
             self.is_cut = true;
             return false;
         }
-        part.writer.epoch = epoch;
-        part.left.start = offset + 1;
-        // An empty batch does not end the wait of a fetch: KafkaJS ignores it, and would ask again without a pause.
+        cursor.writer.epoch = epoch;
+        cursor.left.start = offset + 1;
+        // Gaps do not count as written bytes, so they do not end a long poll. KafkaJS ignores empty batches, and would
+        // fetch again in a busy loop.
         self.passed += record.bytes.len();
         true
     }
@@ -108,7 +114,8 @@ impl Filling {
 impl Part {
     pub(super) fn new(topic: &Topic, partition: u32, offset: u64, bytes_max: usize) -> Part {
         let left = offset..topic.offsets(partition).end;
-        let (from, is_open) = (topic.before(partition, offset), !left.is_empty());
+        let from = topic.before(partition, offset);
+        let is_open = !left.is_empty();
         Part { partition, left, from, bytes_max, writer: BatchWriter::default(), failure: None, is_open }
     }
 
@@ -117,87 +124,105 @@ impl Part {
     }
 }
 
-/// Fills the parts, and leaves each with the place where it has stopped. It blocks the thread.
-pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, parts: &mut [&mut Part], filling: &mut Filling) {
-    let (epochs, mut places) = (topic.epochs(), vec![None; topic.partitions as usize]);
-    for (place, part) in parts.iter_mut().enumerate() {
-        // A partition that a request names twice gets its records once.
-        part.is_open &=
-            places.get_mut(part.partition as usize).is_some_and(|own| *own.get_or_insert(place) == place);
+/// Reads records into the cursors, and leaves each cursor at the position where it stopped. Blocks the thread.
+pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, cursors: &mut [&mut Part], progress: &mut Filling) {
+    let epochs = topic.epochs();
+    let mut cursor_by_partition = vec![None; topic.partitions as usize];
+    for (index, cursor) in cursors.iter_mut().enumerate() {
+        // If a request lists a partition twice, only the first entry gets records.
+        cursor.is_open &= cursor_by_partition
+            .get_mut(cursor.partition as usize)
+            .is_some_and(|first| *first.get_or_insert(index) == index);
     }
     while let Some(from) =
-        parts.iter().filter(|part| part.is_open).map(|part| &part.from).min_by_key(|from| from.id())
+        cursors.iter().filter(|cursor| cursor.is_open).map(|cursor| &cursor.from).min_by_key(|from| from.id())
     {
-        let mut mark = Mark::clone(from);
-        let read = read_on(topic, erased, &mut mark, (parts, &places), &epochs, filling);
-        let (mark, read) =
-            (Arc::new(mark), read.map_err(|error| (is_passing(&error), refusal(error.into()))));
-        for part in parts.iter_mut().filter(|part| part.waits_at(mark.id())) {
-            (part.from, part.is_open) = (Arc::clone(&mark), false);
-            match &read {
-                Err((false, refused)) if part.writer.is_empty() => part.failure = Some(refused.clone()),
-                // The next request gets the error, or shows whether the offset is still there.
-                Err(_) => filling.is_cut = true,
+        let mut position = Mark::clone(from);
+        let result = read_on(topic, erased, &mut position, cursors, &cursor_by_partition, &epochs, progress);
+        let position = Arc::new(position);
+        let is_transient = result.as_ref().is_err_and(is_passing);
+        let result = result.map_err(|error| refusal(error.into()));
+        for cursor in cursors.iter_mut().filter(|cursor| cursor.waits_at(position.id())) {
+            cursor.from = Arc::clone(&position);
+            cursor.is_open = false;
+            match &result {
+                Err(error) if !is_transient && cursor.writer.is_empty() => {
+                    cursor.failure = Some(error.clone());
+                }
+                // Return the records so far. The next fetch hits the error again, or checks whether its offset still exists.
+                Err(_) => progress.is_cut = true,
                 Ok(()) => {}
             }
         }
     }
 }
 
-/// Returns whether the log has only changed during the read.
+/// Returns whether a read failed only because the log was trimmed or rolled back concurrently.
 fn is_passing(error: &Error) -> bool {
     matches!(error, Error::Trimmed { .. } | Error::RolledBack { .. } | Error::BeyondEnd { .. })
 }
 
-/// Reads for as long as a part needs the records after the mark.
+/// Reads the log sequentially from `position`, for as long as an open cursor needs the next record.
 fn read_on(
     topic: &Topic,
     erased: &ErasedRecords,
-    mark: &mut Mark,
-    (parts, places): (&mut [&mut Part], &[Option<usize>]),
+    position: &mut Mark,
+    cursors: &mut [&mut Part],
+    cursor_by_partition: &[Option<usize>],
     epochs: &Epochs,
-    filling: &mut Filling,
+    progress: &mut Filling,
 ) -> Result<(), Error> {
-    let mut batches = without_given_up(&topic.log, mark.id()..topic.ids().end);
-    while mark.id() < topic.ids().end && parts.iter().any(|part| part.waits_at(mark.id())) {
-        let len = topic.log.peek(mark.id()).map_or(0, |record| record.len);
-        let Some(batch) = filling.may_read(len).then(|| batches.next()).flatten() else { break };
+    let mut batches = without_given_up(&topic.log, position.id()..topic.ids().end);
+    while position.id() < topic.ids().end && cursors.iter().any(|cursor| cursor.waits_at(position.id())) {
+        let len = topic.log.peek(position.id()).map_or(0, |record| record.len);
+        if !progress.may_read(len) {
+            break;
+        }
+        let Some(batch) = batches.next() else { break };
         for record in batch?.records() {
-            let (partition, offset) = mark.place_of(record);
-            let part = places.get(partition as usize).and_then(|place| parts.get_mut((*place)?));
-            if let Some(part) = part.filter(|part| part.is_open && part.left.contains(&offset)) {
+            let (partition, offset) = position.place_of(record);
+            if let Some(&Some(index)) = cursor_by_partition.get(partition as usize)
+                && let Some(cursor) = cursors.get_mut(index)
+                && cursor.is_open
+                && cursor.left.contains(&offset)
+            {
                 let epoch = epochs.of_record(record.id);
                 let is_added = if erased.contains(record.id) {
-                    filling.skip(part, offset, epoch, record)
+                    progress.skip(cursor, offset, epoch, record)
                 } else {
-                    filling.add(part, (offset, epoch), record)
+                    progress.add(cursor, offset, epoch, record)
                 };
-                match (is_added, part.left.is_empty()) {
-                    (true, false) => {}
-                    (true, true) => {
-                        (part.from, part.is_open) = (topic.before(partition, part.left.end), false);
+                if !is_added {
+                    if progress.is_full {
+                        return Ok(());
                     }
-                    (false, _) if filling.is_full => return Ok(()),
-                    (false, _) => (part.from, part.is_open) = (Arc::new(mark.clone()), false),
+                    cursor.from = Arc::new(position.clone());
+                    cursor.is_open = false;
+                } else if cursor.left.is_empty() {
+                    cursor.from = topic.before(partition, cursor.left.end);
+                    cursor.is_open = false;
                 }
             } else {
-                filling.passed += record.bytes.len();
+                progress.passed += record.bytes.len();
             }
-            mark.pass(record.id, (partition, offset));
+            position.pass(record.id, (partition, offset));
         }
     }
     Ok(())
 }
 
-/// Passes over the damaged records that a person has given up. Clients take the missing offsets as those of a compacted topic.
+/// Iterates over the log, and skips corrupt records that an operator has marked as lost. Clients treat the offset gaps
+/// like those of a compacted topic.
 pub(super) fn without_given_up(
     log: &Reader,
     ids: Range<TransId>,
 ) -> impl Iterator<Item = Result<RecordBatch, Error>> {
-    let (end, mut batches) = (ids.end, log.batches(ids));
+    let end = ids.end;
+    let mut batches = log.batches(ids);
     std::iter::from_fn(move || {
         loop {
-            let (first, batch) = (batches.position()?, batches.next()?);
+            let first = batches.position()?;
+            let batch = batches.next()?;
             let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
             if batch.is_ok() || !last.is_some_and(|last| is_given_up(log, first..=last)) {
                 return Some(batch);
@@ -206,14 +231,15 @@ pub(super) fn without_given_up(
     })
 }
 
-/// A record that has come by HTTP has only a value, and the time of its append.
+/// Converts a log record to a Kafka record. A record without an envelope, such as one appended over HTTP, has only a
+/// value, and its append time as its timestamp.
 pub(super) fn as_sent(record: RecordRef<'_>) -> Record<'_> {
     if let Some(Envelope { value, key, headers, sent_at_ms, .. }) =
         Envelope::read(record.type_no, record.bytes)
     {
         return Record { time: sent_at_ms.unwrap_or(-1), key, value, headers };
     }
-    let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let time = since.map_or(-1, |since| quantity::milliseconds(since).cast_signed());
+    let since_epoch = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let time = since_epoch.map_or(-1, |since_epoch| quantity::milliseconds(since_epoch).cast_signed());
     Record { time, value: Some(record.bytes), ..Record::default() }
 }

@@ -1,4 +1,4 @@
-//! `Session`: finds out who a client is, and hands each of its requests to the function for its kind.
+//! `Session`: authenticates the client of one connection, and dispatches its requests to their handlers.
 
 use std::sync::Arc;
 
@@ -14,24 +14,33 @@ use crate::server::kafka::watch::Watch;
 use crate::server::kafka::{fetch, groups, offsets, positions, produce, topics};
 use crate::server::rights::{Rights, Scope};
 
-/// A longer fetch is answered at once, because it keeps its memory while it waits.
+/// Larger Fetch requests do not long-poll, because they would hold their memory while they wait.
 const WAITING_BYTES_MAX: usize = 512 << 10;
 
 const NO_TRANSACTIONS: &str = "transactions are not offered: leave out transactional.id";
 const NO_TOKEN: &str =
     "this daemon needs a token that it knows, as the password of SASL with the mechanism PLAIN";
 
-/// It yields the bytes of a response, whether the connection ends after it, and the memory that is taken until it is sent.
-pub(super) type Reply = BoxFuture<'static, (Vec<u8>, bool, Share)>;
+/// A pending response. Only responses to Produce requests are not ready immediately.
+pub(super) type Reply = BoxFuture<'static, EncodedResponse>;
+
+/// A response that is ready to be written to the socket.
+pub(super) struct EncodedResponse {
+    pub(super) bytes: Vec<u8>,
+    /// Whether to close the connection after this response.
+    pub(super) is_last: bool,
+    /// Accounts for the response's memory until it has been sent.
+    pub(super) reservation: Share,
+}
 
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) caller: Caller,
-    /// The token that the client has shown. It is checked at each request and response, because a reload may remove it.
+    /// The client's token. It is checked again for every request and response, because a reload may revoke it.
     token: Option<String>,
-    /// After the first version of the handshake, the password comes without a header.
+    /// After `SaslHandshake` v0, the next frame is a raw SASL message without a Kafka request header.
     awaits_bare_password: bool,
-    /// Whether its last reply has memory of the budget.
+    /// Whether the last response was large enough to need a memory reservation.
     pub(super) has_long_reply: bool,
     watch: Watch,
 }
@@ -47,7 +56,7 @@ impl Session {
         }
     }
 
-    /// Returns whether the client has yet to show a token.
+    /// Returns whether the client still has to authenticate.
     pub(super) fn is_stranger(&self) -> bool {
         self.rights().is_none()
     }
@@ -59,22 +68,26 @@ impl Session {
         }
     }
 
-    /// Returns the reply to a request, and whether no further request may be read. After an error, the connection ends
-    /// without a response, because the protocol has none for it.
-    pub(super) async fn handle(&mut self, request: Bytes, share: Share) -> Outcome<(Reply, bool)> {
-        let at_once = |bytes, is_last, share| Ok((ready((bytes, is_last, share)).boxed(), is_last));
+    /// Handles one request. Returns the pending response, and whether to stop reading requests. On error, the
+    /// connection is closed without a response, because the protocol has none for such errors.
+    pub(super) async fn handle(&mut self, request: Bytes, request_memory: Share) -> Outcome<(Reply, bool)> {
+        let respond = |bytes, is_last, reservation| {
+            Ok((ready(EncodedResponse { bytes, is_last, reservation }).boxed(), is_last))
+        };
         self.has_long_reply = false;
         if std::mem::take(&mut self.awaits_bare_password) {
-            return self.authenticate(&request).and_then(|()| at_once(vec![0; 4], false, Share::default()));
+            self.authenticate(&request)?;
+            return respond(vec![0; 4], false, Share::default());
         }
         let (header, body) = Header::read(request)?;
         let Header { correlation, version, .. } = header;
         self.caller.client.clone_from(&header.client);
         let api = match header.api() {
-            // A client begins with its newest version of this request, and learns from the response which ones there are.
-            Err(refusal) if header.key == Api::ApiVersions as i16 => {
-                return at_once(
-                    Response::ApiVersions(Err(refusal)).write(correlation, 0),
+            // A client first tries its newest `ApiVersions` version. The v0 error response tells it which versions are
+            // supported.
+            Err(error) if header.key == Api::ApiVersions as i16 => {
+                return respond(
+                    Response::ApiVersions(Err(error)).write(correlation, 0),
                     false,
                     Share::default(),
                 );
@@ -86,35 +99,40 @@ impl Session {
             self.caller.sender.rights =
                 self.rights().ok_or_else(|| Code::SaslAuthenticationFailed.because(NO_TOKEN))?;
         }
-        let (len, mut memory) = (body.len(), Share::default());
+        let len = body.len();
+        let mut memory = Share::default();
         let response = match Request::read(api, version, body)? {
             Request::Produce { acks, batches } => {
-                return Ok(produce::produce(&self.caller, &header, acks, batches, (share, len)).await);
+                return Ok(produce::produce(&self.caller, &header, acks, batches, request_memory, len).await);
             }
-            Request::Fetch(mut fetching) => {
-                fetching.wait_ms = if len > WAITING_BYTES_MAX { 0 } else { fetching.wait_ms };
-                Response::Fetch(fetch::fetch((&self.caller, &mut self.watch), fetching, &mut memory).await)
+            Request::Fetch(mut request) => {
+                if len > WAITING_BYTES_MAX {
+                    request.wait_ms = 0;
+                }
+                Response::Fetch(fetch::fetch(&self.caller, &mut self.watch, request, &mut memory).await)
             }
-            // These wait for other members, and their group has its own memory.
+            // Release the request's memory before waiting for other members. The group has its own reservation.
             request @ (Request::JoinGroup(_) | Request::SyncGroup { .. }) => {
-                drop(share);
+                drop(request_memory);
                 Box::pin(answer(&self.caller, request)).await?
             }
             Request::SaslHandshake { mechanism } => {
-                let why = format!("it asks for the SASL mechanism {mechanism:?}, and only PLAIN is offered");
+                let message =
+                    format!("it asks for the SASL mechanism {mechanism:?}, and only PLAIN is offered");
                 self.awaits_bare_password = mechanism == "PLAIN" && version == 0;
                 Response::SaslHandshake(if mechanism == "PLAIN" {
                     Ok(())
                 } else {
-                    Err(self.caller.told(Code::UnsupportedSaslMechanism.because(why)))
+                    Err(self.caller.told(Code::UnsupportedSaslMechanism.because(message)))
                 })
             }
             Request::SaslAuthenticate { message } => Response::SaslAuthenticate(
-                self.authenticate(&message).map_err(|refusal| self.caller.told(refusal)),
+                self.authenticate(&message).map_err(|error| self.caller.told(error)),
             ),
             request => Box::pin(answer(&self.caller, request)).await?,
         };
-        // A fetch or a member may have waited for long, and its response has what came meanwhile.
+        // Check the token again: a fetch or a join may have waited for long, and must not return data that arrived
+        // after a revocation.
         if needs_token && self.rights().as_ref() != Some(&self.caller.sender.rights) {
             return Err(Code::SaslAuthenticationFailed
                 .because("a reload has removed or changed its token while it waited"));
@@ -124,26 +142,27 @@ impl Session {
         let bytes = response.write(correlation, version);
         drop(response);
         self.has_long_reply = bytes.len() > SHORT_BYTES_MAX;
-        let held = if self.has_long_reply { bytes.len() } else { 0 };
-        memory.shrink(held);
-        self.caller.broker.daemon.budget.answers.grow_at_once(&mut memory, held).map_err(busy)?;
-        at_once(bytes, is_last, memory)
+        let reserved_bytes = if self.has_long_reply { bytes.len() } else { 0 };
+        memory.shrink(reserved_bytes);
+        self.caller.broker.daemon.budget.answers.grow_at_once(&mut memory, reserved_bytes).map_err(busy)?;
+        respond(bytes, is_last, memory)
     }
 
-    /// Takes the message of PLAIN, which has an identity, a user and a password with a zero byte between them. Only the
-    /// password counts, and a daemon without tokens takes any.
+    /// Authenticates with a SASL PLAIN message: an authorization id, a user name and a password, separated by zero
+    /// bytes. Only the password is used, as the token. A server without tokens accepts any password.
     fn authenticate(&mut self, message: &[u8]) -> Outcome<()> {
         self.token = message
             .splitn(3, |byte| *byte == 0)
             .nth(2)
             .and_then(|password| String::from_utf8(password.to_vec()).ok());
-        self.rights().map(drop).ok_or_else(|| {
-            Code::SaslAuthenticationFailed.because("the password is none of the daemon's tokens")
-        })
+        if self.rights().is_none() {
+            return Err(Code::SaslAuthenticationFailed.because("the password is none of the daemon's tokens"));
+        }
+        Ok(())
     }
 }
 
-/// Answers a request that needs neither the session nor memory of the budget.
+/// Dispatches the requests that need neither session state nor a memory reservation.
 async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
     let no_transactions = || caller.told(Code::TransactionalIdAuthorizationFailed.because(NO_TRANSACTIONS));
     Ok(match request {
@@ -186,7 +205,7 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
         } else {
             Ok(node(caller))
         }),
-        Request::JoinGroup(joining) => Response::JoinGroup(groups::join(caller, joining).await),
+        Request::JoinGroup(request) => Response::JoinGroup(groups::join(caller, request).await),
         Request::SyncGroup { member, assignments } => {
             Response::SyncGroup(groups::sync(caller, &member, assignments).await)
         }
@@ -214,7 +233,7 @@ async fn answer(caller: &Caller, request: Request) -> Outcome<Response> {
     })
 }
 
-/// Returns the address that the client is to use from now on.
+/// Returns the broker address to advertise to the client.
 fn node(caller: &Caller) -> Node {
     match &caller.broker.daemon.now().chosen.arguments.kafka_advertised {
         Some(advertised) => {

@@ -1,4 +1,4 @@
-//! `Stored`: a group as its file has it. Pure.
+//! The persisted form of a consumer group. Does no I/O.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use bytes::Bytes;
 use kafka_wire::{Joining, Member};
 use serde::{Deserialize, Serialize};
 
-use crate::server::kafka::membership::{Group, Phase, Seat};
+use crate::server::kafka::membership::{ClientInfo, Group, Phase, Seat};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::server::kafka) struct Stored {
     generation: i32,
-    /// Otherwise all members have to join again.
+    /// If false, the restored group starts with a rebalance.
     is_stable: bool,
     kind: String,
     protocol: String,
     members: Vec<StoredMember>,
 }
 
-/// Wishes and assignments are in Base64.
+/// A persisted member. Its protocol metadata and its assignment are Base64-encoded.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredMember {
     id: String,
@@ -34,19 +34,19 @@ struct StoredMember {
 }
 
 impl Group {
-    /// Returns `None` if it has no members.
+    /// Returns the state to persist, or `None` if the group is empty.
     pub(in crate::server::kafka) fn stored(&self) -> Option<Stored> {
-        let member = |Seat { asked, from, assignment, .. }: &Seat| StoredMember {
-            id: asked.member.id.clone(),
-            instance: asked.member.instance.clone(),
-            client: from.0.clone(),
-            host: from.1.clone(),
-            session_ms: asked.session_ms,
-            rebalance_ms: asked.rebalance_ms,
-            protocols: asked
+        let member = |Seat { asked: request, from: client, assignment, .. }: &Seat| StoredMember {
+            id: request.member.id.clone(),
+            instance: request.member.instance.clone(),
+            client: client.id.clone(),
+            host: client.host.clone(),
+            session_ms: request.session_ms,
+            rebalance_ms: request.rebalance_ms,
+            protocols: request
                 .protocols
                 .iter()
-                .map(|(name, wishes)| (name.clone(), BASE64.encode(wishes)))
+                .map(|(name, metadata)| (name.clone(), BASE64.encode(metadata)))
                 .collect(),
             assignment: BASE64.encode(assignment),
         };
@@ -61,22 +61,31 @@ impl Group {
 
     pub(in crate::server::kafka) fn restored(name: &str, stored: Stored, now: Duration) -> Group {
         let Stored { generation, is_stable, kind, protocol, members } = stored;
-        let bytes = |text: String| Bytes::from(BASE64.decode(text).unwrap_or_default());
-        let seat = |own: StoredMember| Seat {
+        let decode = |text: String| Bytes::from(BASE64.decode(text).unwrap_or_default());
+        let restore_member = |member: StoredMember| Seat {
             asked: Joining {
-                member: Member { group: name.to_owned(), generation, id: own.id, instance: own.instance },
-                session_ms: own.session_ms,
-                rebalance_ms: own.rebalance_ms,
+                member: Member {
+                    group: name.to_owned(),
+                    generation,
+                    id: member.id,
+                    instance: member.instance,
+                },
+                session_ms: member.session_ms,
+                rebalance_ms: member.rebalance_ms,
                 kind: kind.clone(),
-                protocols: own.protocols.into_iter().map(|(name, wishes)| (name, bytes(wishes))).collect(),
+                protocols: member
+                    .protocols
+                    .into_iter()
+                    .map(|(name, metadata)| (name, decode(metadata)))
+                    .collect(),
             },
-            from: (own.client, own.host),
+            from: ClientInfo { id: member.client, host: member.host },
             heard_at: now,
-            assignment: bytes(own.assignment),
+            assignment: decode(member.assignment),
             joining: None,
             syncing: None,
         };
-        let members = members.into_iter().map(seat).collect();
+        let members = members.into_iter().map(restore_member).collect();
         let mut group =
             Group { phase: Phase::Stable, generation, kind, protocol, members, has_changed: false };
         if !is_stable {

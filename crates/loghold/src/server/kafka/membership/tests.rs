@@ -6,30 +6,31 @@ fn member(id: &str, generation: i32) -> Member {
     Member { id: id.to_owned(), generation, ..Member::default() }
 }
 
-/// A member is silent after 10 seconds, and late after 60.
+/// Builds a request with a session timeout of 10 s and a rebalance timeout of 60 s.
 fn asking(member: Member, protocols: &[&str]) -> Joining {
     let protocols = protocols.iter().map(|name| ((*name).to_owned(), Bytes::new())).collect();
     Joining { member, session_ms: 10_000, rebalance_ms: 60_000, kind: "consumer".to_owned(), protocols }
 }
 
-fn join(group: &mut Group, (known, new): (&str, &str), second: u64) -> Receiver<Outcome<Joined>> {
-    group.join(asking(member(known, -1), &["range"]), new.to_owned(), Default::default(), AT(second)).unwrap()
+fn join(group: &mut Group, member_id: &str, new_id: &str, second: u64) -> Receiver<Outcome<Joined>> {
+    let request = asking(member(member_id, -1), &["range"]);
+    group.join(request, new_id.to_owned(), ClientInfo::default(), AT(second)).unwrap()
 }
 
-fn code<T>(outcome: Outcome<T>) -> Option<Code> {
-    outcome.err().map(|refusal| refusal.code)
+fn code<T>(result: Outcome<T>) -> Option<Code> {
+    result.err().map(|error| error.code)
 }
 
-/// Returns a group in its second generation, whose leader `a` has not assigned yet.
+/// Returns a group of `a` and `b` in generation 2, before the leader `a` has sent the assignments.
 fn of_two() -> Group {
     let mut group = Group::default();
-    join(&mut group, ("", "a"), 0);
-    let mut second = join(&mut group, ("", "b"), 0);
+    join(&mut group, "", "a", 0);
+    let mut second = join(&mut group, "", "b", 0);
     assert!(second.try_recv().is_err(), "it waits for the first member");
     assert_eq!(code(group.heartbeat(&member("a", 1), AT(0))), Some(Code::RebalanceInProgress));
     assert_eq!(code(group.expect_may_commit(&member("a", 1), AT(0))), None);
-    let (first, second) =
-        (join(&mut group, ("a", ""), 0).try_recv().unwrap().unwrap(), second.try_recv().unwrap().unwrap());
+    let first = join(&mut group, "a", "", 0).try_recv().unwrap().unwrap();
+    let second = second.try_recv().unwrap().unwrap();
     assert_eq!(
         (first.members.len(), second.members.len(), second.leader.as_str(), second.generation),
         (2, 0, "a", 2)
@@ -48,7 +49,7 @@ fn a_member_gets_what_the_leader_assigns_and_takes_over_when_that_is_silent() {
     group.heartbeat(&member("b", 2), AT(9)).unwrap();
     group.advance(AT(11));
     assert_eq!(code(group.expect_may_commit(&member("a", 2), AT(11))), Some(Code::UnknownMemberId));
-    assert_eq!(join(&mut group, ("b", ""), 11).try_recv().unwrap().unwrap().leader, "b");
+    assert_eq!(join(&mut group, "b", "", 11).try_recv().unwrap().unwrap().leader, "b");
 }
 
 #[test]
@@ -57,7 +58,7 @@ fn nobody_waits_for_ever_for_a_leader_that_dies_or_a_member_that_only_sends_hear
     let mut waiting = group.sync(&member("b", 2), Vec::new(), AT(0)).unwrap();
     group.advance(AT(11));
     assert_eq!(code(waiting.try_recv().unwrap()), Some(Code::RebalanceInProgress));
-    let mut third = join(&mut group, ("", "c"), 12);
+    let mut third = join(&mut group, "", "c", 12);
     for second in 13..=71 {
         assert!(group.heartbeat(&member("b", 2), AT(second)).is_err() && third.try_recv().is_err());
         group.advance(AT(second));
@@ -68,34 +69,35 @@ fn nobody_waits_for_ever_for_a_leader_that_dies_or_a_member_that_only_sends_hear
 
 #[test]
 fn a_static_member_takes_the_place_of_its_earlier_self() {
-    let (mut group, instance) =
-        (Group::default(), |id| Member { instance: Some("one".to_owned()), ..member(id, 1) });
+    let mut group = Group::default();
+    let instance = |id| Member { instance: Some("one".to_owned()), ..member(id, 1) };
     for id in ["old", "new"] {
-        let mut joined =
-            group.join(asking(instance(""), &["range"]), id.to_owned(), Default::default(), AT(0)).unwrap();
+        let mut joined = group
+            .join(asking(instance(""), &["range"]), id.to_owned(), ClientInfo::default(), AT(0))
+            .unwrap();
         assert_eq!(joined.try_recv().unwrap().unwrap().leader, id);
     }
     assert_eq!(code(group.heartbeat(&instance("old"), AT(0))), Some(Code::FencedInstanceId));
-    let stranger =
-        group.join(asking(member("", -1), &["sticky"]), "other".to_owned(), Default::default(), AT(0));
-    assert_eq!(code(stranger), Some(Code::InconsistentGroupProtocol));
+    let incompatible =
+        group.join(asking(member("", -1), &["sticky"]), "other".to_owned(), ClientInfo::default(), AT(0));
+    assert_eq!(code(incompatible), Some(Code::InconsistentGroupProtocol));
     group.leave(&instance(""), AT(0)).unwrap();
     assert!(group.is_empty());
 }
 
-/// Returns a consumer's wishes for one topic.
+/// Builds a request that subscribes to one topic with a one-letter name.
 fn subscribing(member: Member, topic: u8) -> Joining {
-    let wishes = Bytes::from(vec![0, 0, 0, 0, 0, 1, 0, 1, topic, 0xff, 0xff, 0xff, 0xff]);
-    Joining { protocols: vec![("range".to_owned(), wishes)], ..asking(member, &[]) }
+    let metadata = Bytes::from(vec![0, 0, 0, 0, 0, 1, 0, 1, topic, 0xff, 0xff, 0xff, 0xff]);
+    Joining { protocols: vec![("range".to_owned(), metadata)], ..asking(member, &[]) }
 }
 
 #[test]
 fn a_static_member_gets_its_assignment_back_unless_it_wants_other_topics() {
-    let (mut group, instance) =
-        (Group::default(), |id| Member { instance: Some("one".to_owned()), ..member(id, 1) });
+    let mut group = Group::default();
+    let instance = |id| Member { instance: Some("one".to_owned()), ..member(id, 1) };
     let join = |group: &mut Group, id: &str, topic| {
         group
-            .join(subscribing(instance(""), topic), id.to_owned(), Default::default(), AT(0))
+            .join(subscribing(instance(""), topic), id.to_owned(), ClientInfo::default(), AT(0))
             .unwrap()
             .try_recv()
             .unwrap()
