@@ -1,71 +1,71 @@
-//! `Condition`: something about a stream that needs a person.
+//! `Condition`: a health problem of a stream that needs an operator's attention.
 
-/// The kinds of conditions.
+/// The kind of a health condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Concern {
     /// The log cannot be read.
     LogAway,
-    /// The log takes no records.
+    /// The log accepts no records.
     LogFailed,
-    /// The disk of the log has no room.
+    /// The log's disk is out of space.
     LogFull,
-    /// The rules for what the log keeps cannot be applied.
+    /// Log retention cannot be applied.
     LogNotTrimmed,
-    /// The sealer in this process has failed, and is started again after a pause.
+    /// The sealer in this process has failed, and restarts after a backoff.
     SealerFailing,
-    /// The sealer in this process has work, and does not get on.
+    /// The sealer in this process has work, but makes no progress.
     SealerStuck,
-    /// Any sealer stops at one of the unsealed records.
+    /// An unsealed record stops every sealer.
     SealingHalted,
-    /// A chunk is due, and nobody seals it.
+    /// A chunk is due, but no sealer writes it.
     RecordsUnsealed,
-    /// Records have recently fitted no table.
+    /// Recent records did not fit the schema of any table.
     RecordsRejected,
     /// The tables cannot be loaded, or their store cannot be read.
     TableFailing,
-    /// The process has died twice in the work on a table, so that work has stopped.
+    /// The process has crashed twice while working on a table, so that work is paused.
     TablePaused,
-    /// A named stream cannot be opened, so it takes no records and its table cannot be loaded.
+    /// A named stream cannot be opened, so it accepts no records and its table cannot be loaded.
     StreamUnreadable,
-    /// Files of sealed chunks are not in the store, or are damaged.
+    /// Files of sealed chunks are missing from the store, or are damaged.
     FilesMissing,
-    /// Merging, expiry, erasure or the removal of dead files fails again and again.
+    /// Compaction, retention, erasure or the deletion of dead files fails repeatedly.
     UpkeepFailing,
-    /// Old rows stay, because the machine's clock has jumped ahead.
+    /// Retention is delayed, because the machine's clock has jumped ahead.
     ExpiryLate,
-    /// No rows expire, because the stream's own bound has gone missing, and the general one is stricter.
+    /// Retention is suspended, because the stream's own limit has gone missing and the default is stricter.
     ExpiryHeld,
-    /// A relay has records to send, and confirms none.
+    /// A relay has records to send, but confirms none.
     RelayStuck,
-    /// A consumer has records to read, and does not move.
+    /// A consumer has records to read, but its position does not advance.
     ConsumerStuck,
-    /// Another daemon has taken the namespace of the named streams over.
+    /// This server is fenced: another server has taken over its namespace.
     NamespaceLost,
-    /// Changes do not reach the journal in the bucket.
+    /// Replication to the journal in the bucket lags or fails.
     JournalBehind,
-    /// The checkpoints of the journal fail, so that it only grows.
+    /// Checkpoints fail, so the journal keeps growing.
     JournalGrows,
     /// An object of the journal is missing or damaged, and a reader needs its records.
     JournalDamaged,
 }
 
-/// Something that needs a person.
+/// A health problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// Its kind.
+    /// The kind of problem.
     pub concern: Concern,
     /// A sentence that names the log or the dataset, and the cause.
     pub what: String,
-    /// The named stream that it is about.
+    /// The affected named stream, if any.
     pub stream: Option<String>,
-    /// The consumer that it is about.
+    /// The affected consumer, if any.
     pub consumer: Option<String>,
-    /// Whether its cause is that the log of this stream is gone, or does not continue its table.
+    /// Whether `--take-over` repairs the problem: the stream's log is gone, or does not continue its table.
     pub needs_take_over: bool,
 }
 
 impl Concern {
-    pub(crate) fn because(self, what: String) -> Condition {
-        Condition { concern: self, what, stream: None, consumer: None, needs_take_over: false }
+    pub(crate) fn because(self, message: String) -> Condition {
+        Condition { concern: self, what: message, stream: None, consumer: None, needs_take_over: false }
     }
 }

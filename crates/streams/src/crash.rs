@@ -1,19 +1,20 @@
-//! Turns a panic in a step into its failure. Otherwise a step that crashes at every turn would count as well.
+//! Converts a panic in a background step into an error. Otherwise a step that always panics would look healthy.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Runs a step of work on a store. A panic prints its message as usual, and becomes an error that does not pass by itself.
+/// Runs a step that works on a store. A panic prints its message as usual, and becomes a non-transient store error.
 ///
 /// # Errors
-/// Those of the step.
+/// The step's own errors, or its panic.
 pub fn unless_crashed<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {
-        let what = "the work has crashed because of a bug in Loghold, and its output says where".to_owned();
-        Err(sealer::Error::Store { what, is_transient: false }.into())
+        let message =
+            "the work has crashed because of a bug in Loghold, and its output says where".to_owned();
+        Err(sealer::Error::Store { what: message, is_transient: false }.into())
     })
 }
 
-/// Runs a step that notes its own failures. Returns an error only if it panics.
+/// Runs a step that records its own failures. Returns an error only if the step panics.
 pub(crate) fn crash_of(step: impl FnOnce()) -> Option<crate::Error> {
     catch_unwind(AssertUnwindSafe(step)).err().map(|_| crate::Error::Interrupted)
 }
@@ -53,15 +54,16 @@ mod tests {
         fn report(&self, _: Event<'_>) {}
     }
 
-    fn concerns_after<T>(turn: fn(&Output) -> T) -> Vec<Concern> {
-        let (disk, clock) = (SimDisk::new(1).disk(), Clock::system());
+    fn concerns_after<T>(step: fn(&Output) -> T) -> Vec<Concern> {
+        let disk = SimDisk::new(1).disk();
+        let clock = Clock::system();
         drop(rtrans::Log::open_on(&disk, &clock, rtrans::Options::default()).unwrap());
         let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
         let stream = Stream::new(Home::Simulated(disk), &scratch, &clock);
         let output =
             OutputSettings { name: "a".to_owned(), source: Arc::new(Crashing), sealing: Sealing::Here };
         stream.configure(StreamSettings { outputs: vec![output], ..StreamSettings::default() });
-        turn(&stream.outputs()[0]);
+        step(&stream.outputs()[0]);
         let crashes = stream.health().into_iter().filter(|condition| condition.what.contains("has crashed"));
         crashes.map(|condition| condition.concern).collect()
     }
@@ -83,8 +85,9 @@ mod tests {
     #[test]
     fn work_on_a_log_that_crashes_is_a_condition_until_it_succeeds() {
         let trim: fn(&Stream) = Stream::retain;
-        for (turn, concern) in [(trim, Concern::LogNotTrimmed), (Stream::take_look, Concern::LogFailed)] {
-            let (disk, time) = (SimDisk::new(1).disk(), Arc::new(CrashingClock::default()));
+        for (step, kind) in [(trim, Concern::LogNotTrimmed), (Stream::take_look, Concern::LogFailed)] {
+            let disk = SimDisk::new(1).disk();
+            let time = Arc::new(CrashingClock::default());
             drop(rtrans::Log::open_on(&disk, &Clock::system(), rtrans::Options::default()).unwrap());
             let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
             let clock = Clock::custom(Arc::<CrashingClock>::clone(&time));
@@ -93,18 +96,18 @@ mod tests {
                 keep: vec![Keep::parse("1d").unwrap()],
                 ..StreamSettings::default()
             });
-            let concerns = || stream.health().iter().map(|condition| condition.concern).collect::<Vec<_>>();
+            let kinds = || stream.health().iter().map(|condition| condition.concern).collect::<Vec<_>>();
             time.0.store(true, Ordering::Relaxed);
-            turn(&stream);
+            step(&stream);
             time.0.store(false, Ordering::Relaxed);
-            assert_eq!(concerns(), [concern]);
-            turn(&stream);
-            assert_eq!(concerns(), []);
+            assert_eq!(kinds(), [kind]);
+            step(&stream);
+            assert_eq!(kinds(), []);
         }
     }
 
     #[test]
-    fn a_turn_that_crashes_is_a_condition() {
+    fn a_step_that_crashes_is_a_condition() {
         assert_eq!(concerns_after(Output::take_upkeep_turn), [Concern::UpkeepFailing]);
         assert_eq!(concerns_after(|output| output.take_turn(|| Ok(()))), [Concern::SealerFailing]);
         assert_eq!(concerns_after(Output::take_look), [Concern::TableFailing]);

@@ -1,67 +1,67 @@
-//! `Error`: why a call fails, with one kind for each reaction of a caller.
+//! `Error`: this crate's error type, with one variant for each way in which a caller may react.
 
 use futures_util::future::BoxFuture;
 
-/// The outcome of a change that has begun. It has to be awaited.
+/// The future result of a change that has started. It must be awaited.
 pub type Answer<T> = BoxFuture<'static, Result<T, Error>>;
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The log failed, or refused.
+    /// The log failed, or rejected the call.
     #[error(transparent)]
     Log(#[from] rtrans::Error),
-    /// A plan is wrong, or its store failed.
+    /// A plan is invalid, or its store failed.
     #[error(transparent)]
     Tables(#[from] sealer::Error),
-    /// The request cannot be read.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The request has more records than one append may have.
+    /// The request exceeds a limit, such as the number of records in one append.
     #[error("{0}")]
     TooLarge(String),
-    /// The request is about another log.
+    /// The request refers to a different log.
     #[error("{0}")]
     OtherLog(String),
-    /// A plain id does not name one record any more, because records were rolled back.
+    /// A record id without a timeline is ambiguous, because records were rolled back.
     #[error("{0}")]
     OldId(String),
-    /// Another append had this idempotency key.
+    /// A different append has already used this idempotency key.
     #[error("another append had this key")]
     KeyReused,
-    /// A batch of a producer that numbers its records is neither its next one nor one of its last.
+    /// A batch of an idempotent producer is neither the next in sequence, nor a retry of a recent batch.
     #[error("the producer's next batch has to begin with its record {expected}, and not with {found}")]
     OutOfSequence {
-        /// The number that the next batch has to begin with.
+        /// The sequence number that the next batch must start with.
         expected: u32,
-        /// The number that this one begins with.
+        /// The sequence number that this batch starts with.
         found: u32,
     },
-    /// The producer has sent batches of this later epoch already.
+    /// The producer is fenced: it has already sent batches with this newer epoch.
     #[error("the producer is in its epoch {0} already")]
     OldEpoch(u16),
-    /// Other records depend on the position of this consumer, and the caller may not move it.
+    /// The consumer is a sealer or a relay, and the caller may not move it, because trims depend on its position.
     #[error("the consumer {0} is a sealer or a relay")]
     OwnConsumer(String),
-    /// The change would remove rows, and nobody has agreed to that.
+    /// The change would delete rows, and the caller has not confirmed that.
     #[error("{0}")]
     Unconfirmed(String),
-    /// The change has begun, and was taken back.
+    /// The change had started, and was cancelled.
     #[error("{0}")]
     TakenBack(String),
-    /// The disk has no room for the change.
+    /// The disk has no space for the change.
     #[error("{0}")]
     NoRoom(String),
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),
-    /// A trim is to follow the consumers, and there are none.
+    /// A trim was to follow the consumers, but the log has none.
     #[error("the log has no consumers, so that nothing was seen by all")]
     NoConsumers,
-    /// A consumer has not seen the records. Only force removes them.
+    /// A consumer has not read the records yet. Only a forced change deletes them.
     #[error("{0}")]
     Unseen(String),
-    /// The records are sealed. Only force removes them.
+    /// The records are sealed. Only a forced change deletes them.
     #[error("sealed records would be removed: {0}")]
     Sealed(String),
     /// A plan cannot be read, so nothing may be trimmed.
@@ -69,7 +69,7 @@ pub enum Error {
     Unplanned {
         /// The name of the plan.
         plan: String,
-        /// Why it cannot be read.
+        /// Why the plan cannot be read.
         cause: sealer::Error,
     },
     /// No dataset has this name.
@@ -78,25 +78,25 @@ pub enum Error {
     /// No stream has this name.
     #[error("{0}")]
     NoStream(String),
-    /// The store knows that this stream was removed, and the directory is from before that.
+    /// The stream was removed according to the store, and the directory predates that removal.
     #[error("{0}")]
     Superseded(String),
-    /// Another stream has the table that this name stands for.
+    /// This name maps to the table of another stream.
     #[error("{0}")]
     NameTaken(String),
-    /// There are as many streams as there may be.
+    /// The limit on the number of streams is reached.
     #[error("there are {0} streams, and the daemon makes no more")]
     TooManyStreams(usize),
-    /// Another daemon has the directory or the namespace.
+    /// Another server owns the directory or the namespace. After a failover, this is the fencing error.
     #[error("{0}")]
     Claimed(String),
-    /// The same call may succeed later.
+    /// A transient failure or backpressure. A retry may succeed.
     #[error("{0}")]
     Later(String),
-    /// The directory of the streams cannot be read or written.
+    /// The data directory cannot be read or written.
     #[error("{0}")]
     Disk(String),
-    /// The work has panicked, or the program is ending.
+    /// The work has panicked, or the process is shutting down.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
 }
@@ -108,7 +108,7 @@ impl From<std::io::Error> for Error {
 }
 
 impl Error {
-    /// Returns the same as an error of a table's store, for the parts that know no other.
+    /// Converts this error for code that only handles `sealer::Error`.
     pub(crate) fn of_store(self) -> sealer::Error {
         match self {
             Error::Tables(error) => error,
@@ -121,7 +121,7 @@ impl Error {
     }
 }
 
-/// Runs work that may wait for disks or stores in a thread of the runtime.
+/// Runs work that may block on a disk or a store on the runtime's blocking pool.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {

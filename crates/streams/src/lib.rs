@@ -1,15 +1,15 @@
-//! Streams: the way of a record from its append to a table. Servers only translate requests into calls of this
-//! crate.
+//! Streams: everything between the append of a record and its row in a table. Protocol servers only translate requests
+//! into calls of this crate.
 //!
-//! | Where | What |
+//! | Item | Purpose |
 //! |---|---|
-//! | [`Streams`] | all streams of a process, and the one door by which a [`Change`] reaches them |
-//! | [`Stream`] | one log with its tables: [`Read`]s, [`Figures`] and its [`Condition`]s |
-//! | [`Site`], [`Rules`], [`Setting`] | where the streams with a name are, and what holds for all and for one |
-//! | [`Output`] | the dataset that a plan makes of a stream: its snapshots, and its sealer |
-//! | [`Catalog`] | the tables of all streams and of all sealed stores, by name |
-//! | [`JournalSettings`], [`Standby`] | the copy of the logs in a bucket, and a daemon that waits to go on from it |
-//! | [`back_up`] | a copy of a directory whose daemon runs |
+//! | [`Streams`] | all streams of a process, and the write path that every [`Change`] takes |
+//! | [`Stream`] | one log with its tables: reads, statistics and health [`Condition`]s |
+//! | [`NodeConfig`], [`StreamDefaults`], [`Setting`] | where named streams are stored, and their settings |
+//! | [`Output`] | the dataset that a plan derives from a stream: its snapshots and its sealer |
+//! | [`Catalog`] | the tables of all streams and sealed stores, by name |
+//! | [`JournalSettings`], [`Standby`] | replication of the logs to a bucket, and failover |
+//! | [`back_up`] | online backup of a data directory |
 //! | [`Error`] | why a call fails |
 
 mod catalog;

@@ -1,14 +1,14 @@
-//! `Task`: work on a runtime that ends with its owner.
+//! `Task`: a Tokio task that is aborted when its handle is dropped.
 
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// A running task. Dropping it ends the task, but not a step that a thread has begun.
+/// A running task. Dropping this handle aborts the task, but not a blocking step that has already started.
 #[derive(Debug)]
 pub struct Task(AbortHandle);
 
 impl Task {
-    /// Starts work on a runtime.
+    /// Spawns a task on a runtime.
     pub fn start(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) -> Task {
         Task(runtime.spawn(work).abort_handle())
     }

@@ -1,4 +1,4 @@
-//! Does work that waits for a store in several threads.
+//! Runs blocking work, such as store requests, on a limited number of scoped threads.
 
 use std::sync::Mutex;
 
@@ -6,32 +6,43 @@ use host::locked;
 
 use crate::error::Error;
 
-/// Works on all items in at most so many threads, of which one is the caller's. Returns the results in the order of the items.
-/// After a failure no further item is begun.
+/// Maps `items` on at most `threads` threads, including the calling one. Returns the results in the order of the items.
+/// After an error, no further item is started.
 pub(crate) fn map_in<T: Sync, U: Send>(
     threads: usize,
-    all: &[T],
+    items: &[T],
     work: impl Fn(&T) -> Result<U, Error> + Sync,
 ) -> Result<Vec<U>, Error> {
-    let left = Mutex::new(all.iter().enumerate());
-    let take_turns = || {
-        let turns = std::iter::from_fn(|| locked(&left).next());
-        let done: Result<Vec<(usize, U)>, Error> =
-            turns.map(|(place, item)| Ok((place, work(item)?))).collect();
-        done.inspect_err(|_| locked(&left).by_ref().for_each(drop))
+    let queue = Mutex::new(items.iter().enumerate());
+    let next_item = || locked(&queue).next();
+    let worker = || {
+        let mut outputs = Vec::new();
+        while let Some((index, item)) = next_item() {
+            match work(item) {
+                Ok(output) => outputs.push((index, output)),
+                Err(error) => {
+                    // Drain the queue, so that the other workers stop too.
+                    locked(&queue).by_ref().for_each(drop);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(outputs)
     };
-    let mut done = std::thread::scope(|scope| {
-        let others: Vec<_> = (1..threads.min(all.len()))
-            .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, take_turns).ok())
+    let worker_results = std::thread::scope(|scope| {
+        let spawned: Vec<_> = (1..threads.min(items.len()))
+            .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, worker).ok())
             .collect();
-        let own = take_turns();
-        let others: Vec<_> =
-            others.into_iter().map(|thread| thread.join().unwrap_or(Err(Error::Interrupted))).collect();
-        [own].into_iter().chain(others).collect::<Result<Vec<_>, _>>()
-    })?
-    .into_iter()
-    .flatten()
-    .collect::<Vec<_>>();
-    done.sort_unstable_by_key(|(place, _)| *place);
-    Ok(done.into_iter().map(|(_, result)| result).collect())
+        let mut results = vec![worker()];
+        for thread in spawned {
+            results.push(thread.join().unwrap_or(Err(Error::Interrupted)));
+        }
+        results
+    });
+    let mut outputs = Vec::new();
+    for result in worker_results {
+        outputs.extend(result?);
+    }
+    outputs.sort_unstable_by_key(|(index, _)| *index);
+    Ok(outputs.into_iter().map(|(_, output)| output).collect())
 }

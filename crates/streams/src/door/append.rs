@@ -1,4 +1,4 @@
-//! The change that adds records.
+//! The change that appends records.
 
 use std::time::Duration;
 
@@ -13,8 +13,10 @@ use crate::log::record_ref::RecordRef;
 use crate::stream::Stream;
 use crate::stream::named::CHUNK_BYTES;
 
-/// With more unsealed bytes than this, each append waits for the next chunk, but not longer than the time.
+/// Backpressure from the sealer: above this backlog, each append waits for the next sealed chunk.
 const UNSEALED_BYTES_MAX: u64 = 4 * CHUNK_BYTES;
+
+/// The longest delay that backpressure from the sealer adds to one append.
 const SLOWED_MAX: Duration = Duration::from_secs(2);
 
 impl Change for Append {
@@ -25,8 +27,8 @@ impl Change for Append {
         Needs { makes_stream: true, room: Some(self.body.len()), has_key, ..Needs::default() }
     }
 
-    fn last_record(done: &Appended) -> Option<u64> {
-        done.first.map(|first| first.get() + done.records - 1)
+    fn last_record(appended: &Appended) -> Option<u64> {
+        appended.first.map(|first| first.get() + appended.records - 1)
     }
 
     fn check(&self, stream: Option<&Stream>) -> Result<(), Error> {
@@ -38,25 +40,30 @@ impl Change for Append {
             )));
         }
         if stream.is_some() {
-            // Its log makes these checks in the same step as the write.
+            // An existing log validates the rest atomically with the write.
             return Ok(());
         }
+        // Validate up front, so that an invalid append does not create a stream.
         self.count()?;
         let expected = match self.behind {
             Some(RecordRef::Place(place)) => Some(place.id),
             Some(RecordRef::Id(id)) => rtrans::TransId::new(id),
             None => None,
         };
-        expected.map_or(Ok(()), |_| Err(rtrans::Error::Conflict { expected, found: None }.into()))
+        if expected.is_some() {
+            return Err(rtrans::Error::Conflict { expected, found: None }.into());
+        }
+        Ok(())
     }
 
-    async fn begin(self, pass: Pass) -> Result<Answer<Appended>, Error> {
-        let stream = pass.stream()?;
+    async fn begin(self, permit: Pass) -> Result<Answer<Appended>, Error> {
+        let stream = permit.stream()?;
         if let Some(named) = stream.named()
             && locked(stream.log().flow()).unsealed_bytes > UNSEALED_BYTES_MAX
             && named.deaths.pause().is_none()
         {
-            drop(Box::pin(timeout(SLOWED_MAX, stream.own()?.output.sealed.notified())).await);
+            let next_chunk = stream.own()?.output.sealed.notified();
+            let _sealed_or_timed_out = Box::pin(timeout(SLOWED_MAX, next_chunk)).await;
         }
         match self.partition {
             Some(partition) => Box::pin(stream.begin_in_partition(self, partition)).await,

@@ -1,4 +1,4 @@
-//! The changes of consumers, and of groups of readers.
+//! Changes to consumers and consumer groups.
 
 use std::future::ready;
 
@@ -13,27 +13,27 @@ use crate::log::state::LogState;
 use crate::stream::Stream;
 use crate::stream::offsets::{GroupCommitted, GroupPosition, Offset};
 
-/// Makes a consumer that begins here, unless there is one of this name. The answer says whether it is new.
+/// Creates a consumer with this name and start position, unless it exists. The response says whether it is new.
 #[derive(Clone, Debug)]
 pub struct Join(pub String, pub Start);
 
-/// Sets the position of a consumer, forward or back.
+/// Moves the position of a consumer, forwards or backwards.
 #[derive(Clone, Debug)]
 pub struct Commit {
     /// The name of the consumer.
     pub consumer: String,
     /// If this record was rolled back since it was read, the position becomes the last record that was kept.
     pub position: RecordRef,
-    /// Whether the caller may move a sealer or a relay. A trim would remove what these skip.
+    /// Whether the caller may move a sealer or a relay. A trim would delete the records that they skip.
     pub may_administer: bool,
 }
 
-/// The answer to a [`Commit`].
+/// The response to a [`Commit`].
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// Whether the commit has made the consumer.
+    /// Whether the commit created the consumer.
     pub is_new: bool,
-    /// The log, with this consumer.
+    /// The state of the log, including this consumer.
     pub state: LogState,
 }
 
@@ -41,7 +41,7 @@ pub struct Committed {
 #[derive(Clone, Debug)]
 pub struct Leave(pub String);
 
-/// Sets the offsets of a group in some partitions of a stream.
+/// Commits the offsets of a consumer group for some partitions of a stream.
 #[derive(Clone, Debug)]
 pub struct CommitGroup {
     /// The name of the group.
@@ -50,21 +50,22 @@ pub struct CommitGroup {
     pub offsets: Vec<Offset>,
 }
 
-/// Stores what the members of a group have agreed on, or forgets it. Only the caller reads these bytes.
+/// Stores the membership state of a consumer group, or deletes it with `None`. The bytes are opaque to this crate.
 #[derive(Clone, Debug)]
 pub struct StoreMembers(pub String, pub Option<Vec<u8>>);
 
-/// Removes a group with its positions in all streams. The answer says whether there was one.
+/// Deletes a consumer group and its offsets in all streams. The response says whether the group existed.
 #[derive(Clone, Debug)]
 pub struct ForgetGroup(pub String);
 
 impl Change for Join {
     type Done = bool;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| {
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(move |stream| {
+            let Join(name, start) = self;
             let opened = stream.log().opened()?;
-            opened.readings.join(&opened.reader, &self.0, self.1)
+            opened.readings.join(&opened.reader, &name, start)
         })
     }
 }
@@ -72,9 +73,9 @@ impl Change for Join {
 impl Change for Commit {
     type Done = Committed;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        // All in one thread, because each change of threads adds to the time of a commit.
-        pass.in_thread(move |stream| {
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        // All steps run on one thread, because every thread switch adds to the latency of a commit.
+        permit.in_thread(move |stream| {
             if !self.may_administer && stream.is_own_consumer(&self.consumer) {
                 return Err(Error::OwnConsumer(self.consumer));
             }
@@ -87,17 +88,17 @@ impl Change for Commit {
 impl Change for Leave {
     type Done = ();
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| stream.remove_consumer(&self.0))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(move |stream| stream.remove_consumer(&self.0))
     }
 }
 
 impl Change for CommitGroup {
     type Done = GroupCommitted;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        let streams = pass.streams.clone();
-        pass.in_thread(move |stream| {
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        let streams = permit.streams.clone();
+        permit.in_thread(move |stream| {
             if self.offsets.iter().any(|offset| offset.position != GroupPosition::Nowhere) {
                 streams.note_group(&self.group)?;
             }
@@ -109,18 +110,19 @@ impl Change for CommitGroup {
 impl Change for StoreMembers {
     type Done = ();
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        let store =
-            move || pass.streams.open_site()?.dir.save_members(&consumer_of(&self.0), self.1.as_deref());
-        ready(Ok(blocking(store).boxed()))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        let StoreMembers(group, members) = self;
+        let save =
+            move || permit.streams.open_site()?.dir.save_members(&consumer_of(&group), members.as_deref());
+        ready(Ok(blocking(save).boxed()))
     }
 }
 
 impl Change for ForgetGroup {
     type Done = bool;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        ready(Ok(blocking(move || pass.streams.remove_group(&self.0)).boxed()))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        ready(Ok(blocking(move || permit.streams.remove_group(&self.0)).boxed()))
     }
 }
 
@@ -132,5 +134,6 @@ fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, 
         position,
         &stream.log().clock,
     )?;
-    stream.forget_offsets(consumer).map(|()| is_new)
+    stream.forget_offsets(consumer)?;
+    Ok(is_new)
 }

@@ -1,4 +1,4 @@
-//! The changes that take records out of a log.
+//! Changes that delete records from a log: trims, rollbacks and log retention.
 
 use crate::door::{Change, Needs, Pass};
 use crate::error::{Answer, Error};
@@ -7,15 +7,15 @@ use crate::log::keep::Keep;
 use crate::log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 use crate::stream::Stream;
 
-/// Replaces the rules for what a log keeps, and applies them. They count until the program ends, or the settings change.
+/// Overrides a log's retention, and applies it. The override lasts until the process ends or the settings change.
 #[derive(Clone, Debug)]
 pub struct KeepForNow(pub Vec<Keep>);
 
 impl Change for Trim {
     type Done = Trimmed;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| {
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(move |stream| {
             if !self.force {
                 stream.expect_not_compacted()?;
             }
@@ -31,31 +31,38 @@ impl Change for Truncate {
         Needs { rolls_back: true, ..Needs::default() }
     }
 
-    async fn begin(self, pass: Pass) -> Result<Answer<Self::Done>, Error> {
-        let stamping = pass.stream()?.stop_stamping().await;
+    async fn begin(self, permit: Pass) -> Result<Answer<Self::Done>, Error> {
+        let offset_assignment_lock = permit.stream()?.stop_stamping().await;
         let roll_back = move |stream: &Stream| {
-            let (writer, _stamping) = (stream.log().writer()?, stamping);
+            let writer = stream.log().writer()?;
+            let _offset_assignment_lock = offset_assignment_lock;
             if stream.named().is_some() && !self.force {
                 expect_no_topic(writer.reader())?;
             }
-            let (next, consumers) = (writer.next_id(), writer.consumers()?);
-            let trimmed = stream.without_marks(|| {
+            let old_next_id = writer.next_id();
+            let consumers = writer.consumers()?;
+            let trimmed = stream.without_marks(|| -> Result<Trimmed, Error> {
                 let before = writer.reader().moment();
                 let trimmed = truncate(&writer, self)?;
-                stream.log().note_rollback(&writer, before).map(|()| trimmed).map_err(Error::from)
+                stream.log().note_rollback(&writer, before)?;
+                Ok(trimmed)
             })?;
-            // The offsets of some partitions may be beyond the end now, although their consumer is not.
-            let moved = consumers.iter().filter(|_| writer.next_id() < next);
-            moved.into_iter().try_for_each(|consumer| stream.forget_offsets(&consumer.name)).map(|()| trimmed)
+            // A group's partition offsets may now be beyond the end of the log, even if its consumer position is not.
+            for consumer in &consumers {
+                if writer.next_id() < old_next_id {
+                    stream.forget_offsets(&consumer.name)?;
+                }
+            }
+            Ok(trimmed)
         };
-        pass.in_thread(roll_back).await
+        permit.in_thread(roll_back).await
     }
 }
 
 impl Change for KeepForNow {
     type Done = ();
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(|stream| stream.keep_for_now(self.0))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(|stream| stream.keep_for_now(self.0))
     }
 }

@@ -1,7 +1,11 @@
-//! The one door by which a change reaches the streams, whatever protocol has brought it.
+//! The write path: the single entry point for every change to a stream, whichever protocol it arrived by.
 //!
-//! The door makes every check before anything is written, and only it can make the [`Pass`] that a change needs to begin. Every
-//! answer leaves through it too, and waits there for the bucket if the daemon has promised that.
+//! Each change takes these steps:
+//!
+//! 1. Admission, before anything is written: fencing, backpressure from the journal, validation, and disk space.
+//! 2. The stream is created, if the change needs that.
+//! 3. The change runs. It needs a [`WritePermit`], which only this module can construct.
+//! 4. The journal is notified. With `--ack bucket`, the response waits for the commit in the bucket.
 
 mod append;
 pub(crate) mod consumers;
@@ -15,74 +19,76 @@ use futures_util::FutureExt;
 
 use crate::error::{Answer, Error, blocking};
 use crate::registry::Streams;
-use crate::site::claim::Tenure;
-use crate::site::journal::Journal;
+use crate::site::dir::ChangeScope;
 use crate::site::name::table_of;
 use crate::site::settings::Setting;
 use crate::stream::Stream;
 
-/// Something that a caller wants done to a stream.
+/// A write operation on a stream, such as an append, a commit or a removal.
 pub trait Change: Send + Sized + 'static {
-    /// What the caller hears when it is done.
+    /// The result of a successful change.
     type Done: Send + 'static;
 
-    /// Returns what the door has to see to.
+    /// Returns the preconditions of this change.
     fn needs(&self) -> Needs {
         Needs::default()
     }
 
-    /// Makes the checks of this kind of change, and waits for nothing. `None` stands for a stream that would be made.
+    /// Validates the change without blocking. The stream is `None` if it has yet to be created, or if the change
+    /// targets all streams.
     ///
     /// # Errors
-    /// Says why the change is refused.
+    /// The reason why the change is rejected.
     fn check(&self, _: Option<&Stream>) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Returns the settings of the stream that is made for it.
+    /// Returns the initial settings for a stream that this change creates.
     fn first_settings(&self) -> &[Setting] {
         &[]
     }
 
-    /// Returns the last record that it has added, if it has done nothing else. Its answer then waits only for that record.
+    /// Returns the id of the last appended record, if the change only appends. With `--ack bucket`, the response then
+    /// waits only until that record is replicated.
     fn last_record(_: &Self::Done) -> Option<u64> {
         None
     }
 
-    /// Begins the change. One that is begun later comes after it, if their order matters.
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send;
+    /// Starts the change. Where order matters, a change that starts later is applied later.
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send;
 }
 
-/// What a change is for.
+/// The target of a change.
 #[derive(Clone, Copy, Debug)]
 pub enum To<'a> {
     /// The stream with this name.
     Name(&'a str),
-    /// A stream that the caller has already.
+    /// A stream that the caller has already looked up.
     Stream(&'a Stream),
     /// All named streams.
     All,
 }
 
-/// What the door has to see to for a change.
+/// What the write path has to check or prepare before a change starts.
 #[derive(Clone, Copy, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "a change may need any of them")]
+#[expect(clippy::struct_excessive_bools, reason = "the preconditions are independent of each other")]
 pub struct Needs {
-    /// Its stream is made if there is none.
+    /// The stream is created if it does not exist.
     makes_stream: bool,
-    /// The bytes that it adds to a log.
+    /// For an append, the disk space to reserve. `None` for all other changes.
     room: Option<usize>,
-    /// It writes to the store, so the store is asked who has the namespace. For other changes its last answer counts.
+    /// The change writes to the store, so it needs a fresh fencing check. Other changes rely on the last check's
+    /// result.
     asks_store: bool,
-    /// It removes its stream. So it is also for one that a later stream has superseded, and works on a full disk.
+    /// The change removes its stream. That is allowed even if the stream is superseded, or the disk is full.
     removes_stream: bool,
-    /// It may be sent again, and is known by its key then.
+    /// Retries of the change are deduplicated by an idempotency key or a producer's sequence number.
     has_key: bool,
-    /// It takes records back that readers may have seen.
+    /// The change rolls back records that readers may have seen.
     rolls_back: bool,
 }
 
-/// The permission for one change.
+/// Proof that one change has passed the admission checks of the write path.
 #[derive(Debug)]
 pub struct Pass {
     streams: Streams,
@@ -90,172 +96,214 @@ pub struct Pass {
 }
 
 impl Streams {
-    /// Makes a change, and returns when it is done.
+    /// Applies a change, and returns when it can be acknowledged.
     ///
     /// # Errors
-    /// [`Error::Claimed`] after a take-over; [`Error::Later`] if the disk is nearly full; [`Error::NoStream`],
-    /// [`Error::NameTaken`], [`Error::TooManyStreams`], and those of the change.
-    pub async fn change<C: Change>(&self, to: To<'_>, change: C) -> Result<C::Done, Error> {
-        self.begin(to, change).await?.await
+    /// [`Error::NotOwner`] if this server is fenced; [`Error::Unavailable`] under backpressure, such as on a nearly
+    /// full disk; [`Error::NoStream`], [`Error::NameTaken`], [`Error::TooManyStreams`], and the change's own errors.
+    pub async fn change<C: Change>(&self, target: To<'_>, change: C) -> Result<C::Done, Error> {
+        self.begin(target, change).await?.await
     }
 
-    /// Like [`Streams::change`], and drops `held` as soon as the disk has the change. So a caller's memory or thread is free
-    /// while the answer waits for the bucket.
+    /// Like [`Streams::change`], but drops `guard` as soon as the change is on the local disk. The caller's memory or
+    /// thread is then free while the response waits for the bucket.
     ///
     /// # Errors
-    /// Those of [`Streams::change`].
+    /// Same as [`Streams::change`].
     pub async fn change_holding<C: Change>(
         &self,
-        to: To<'_>,
+        target: To<'_>,
         change: C,
-        held: impl Send,
+        guard: impl Send,
     ) -> Result<C::Done, Error> {
-        self.begin_holding(to, change, held).await?.await
+        self.begin_holding(target, change, guard).await?.await
     }
 
-    /// Like [`Streams::change`], but returns as soon as the change has its place. So the appends of one caller stay in order, and
-    /// share their syncs. The future that it returns has the outcome, and has to be awaited.
+    /// Like [`Streams::change`], but returns as soon as the order of the change is fixed. A caller can thus pipeline
+    /// appends, which stay in order and share a group commit. The returned future has the result, and must be awaited.
     ///
     /// # Errors
-    /// Those of [`Streams::change`].
+    /// Same as [`Streams::change`].
     pub async fn begin<C: Change>(
         &self,
-        to: To<'_>,
+        target: To<'_>,
         change: C,
     ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C>, Error> {
-        self.begin_holding(to, change, ()).await
+        self.begin_holding(target, change, ()).await
     }
 
-    async fn begin_holding<C: Change, H: Send>(
+    async fn begin_holding<C: Change, G: Send>(
         &self,
-        to: To<'_>,
+        target: To<'_>,
         change: C,
-        held: H,
-    ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C, H>, Error> {
-        let needs = change.needs();
-        let stream = match (self.admit(to, needs, |stream| change.check(stream)), to) {
+        guard: G,
+    ) -> Result<impl Future<Output = Result<C::Done, Error>> + use<C, G>, Error> {
+        let preconditions = change.needs();
+        let admitted = self.admit(target, preconditions, |stream| change.check(stream));
+        let stream = match (admitted, target) {
             (Ok(None), To::Name(name)) => {
-                Some(Box::pin(self.make_for(name, needs, change.first_settings().to_vec())).await?)
+                let settings = change.first_settings().to_vec();
+                Some(Box::pin(self.make_for(name, preconditions, settings)).await?)
             }
-            // Whoever repeats a removal takes this answer for its success.
-            (Err(gone @ Error::NoStream(_)), To::Name(name)) if needs.removes_stream => {
-                Box::pin(self.confirm(&table_of(name), || false)).await?;
-                return Err(gone);
-            }
-            (stream, _) => {
-                let stream = stream?;
-                self.ask_store(stream.as_ref(), needs).await?;
+            (Ok(stream), _) => {
+                self.ask_store(stream.as_ref(), preconditions).await?;
                 stream
             }
+            // A client that retries a removal treats "not found" as success, so the removal must be replicated first.
+            (Err(not_found @ Error::NoStream(_)), To::Name(name)) if preconditions.removes_stream => {
+                Box::pin(self.confirm(ChangeScope::Table(&table_of(name)), || false)).await?;
+                return Err(not_found);
+            }
+            (Err(error), _) => return Err(error),
         };
-        let turn = match stream.as_ref().filter(|_| needs.has_key) {
-            Some(stream) => stream.log().admit_keyed().await?,
-            None => None,
+        // Limits the deduplicated appends that wait for the bucket, so that a successor remembers all of their keys.
+        let keyed_permit = match &stream {
+            Some(stream) if preconditions.has_key => stream.log().admit_keyed().await?,
+            _ => None,
         };
-        let (streams, answer) =
-            (self.clone(), change.begin(Pass { streams: self.clone(), stream: stream.clone() }).await?);
+
+        let streams = self.clone();
+        let completion = change.begin(Pass { streams: self.clone(), stream: stream.clone() }).await?;
         Ok(async move {
-            let outcome = answer.await;
-            drop(held);
-            // Other streams may have taken its place meanwhile, and its log has taken its handles again.
+            let result = completion.await;
+            drop(guard);
+            // The stream may have been evicted from the active set meanwhile, and the change has reopened its files.
             if let Some(stream) = &stream {
-                streams.note_change(stream, needs.room.unwrap_or(0));
+                streams.note_change(stream, preconditions.room.unwrap_or(0));
             }
-            if let Some(table) = streams.tell_journal(stream.as_ref(), needs)
-                && matches!(
-                    outcome,
-                    Ok(_)
-                        | Err(Error::NoConsumer(_)
-                            | Error::KeyReused
-                            | Error::Log(rtrans::Error::Conflict { .. }))
-                )
+            if let Some(scope) = streams.tell_journal(stream.as_ref(), preconditions)
+                && reveals_state(&result)
             {
-                let last = stream.as_ref().zip(outcome.as_ref().ok().and_then(C::last_record));
-                Box::pin(
-                    streams.confirm(table, || last.is_some_and(|(stream, last)| stream.log().is_shown(last))),
-                )
-                .await?;
+                let last_record = result.as_ref().ok().and_then(C::last_record);
+                let is_replicated = || match (&stream, last_record) {
+                    (Some(stream), Some(id)) => stream.log().is_shown(id),
+                    _ => false,
+                };
+                Box::pin(streams.confirm(scope, is_replicated)).await?;
             }
-            drop(turn);
-            outcome
+            drop(keyed_permit);
+            result
         })
     }
 
-    /// Notes a change for the journal. Returns its table if the answer has to wait for the bucket.
-    fn tell_journal<'s>(&self, stream: Option<&'s Stream>, needs: Needs) -> Option<&'s str> {
-        let site = self.open_site().ok()?;
-        let (journal, table) =
-            (site.journal.as_ref()?, stream.map_or(Some(""), |stream| Some(&stream.named()?.table))?);
-        if needs.room.is_none() {
-            site.dir.touch(table);
+    /// Notifies the journal of a change. If the response has to wait for the bucket, returns the scope to wait for.
+    fn tell_journal<'s>(&self, stream: Option<&'s Stream>, preconditions: Needs) -> Option<ChangeScope<'s>> {
+        let node = self.open_site().ok()?;
+        let journal = node.journal.as_ref()?;
+        let scope = match stream {
+            // A single log has no named state, and is not replicated.
+            Some(stream) => ChangeScope::Table(&stream.named()?.table),
+            None => ChangeScope::Root,
+        };
+        // The journal detects an append by the log's version. Any other change may have written small files.
+        if preconditions.room.is_none() {
+            node.dir.touch(scope);
         }
-        journal.note(needs.room.unwrap_or(0));
-        journal.holds_answers().then_some(table)
+        journal.note(preconditions.room.unwrap_or(0));
+        journal.holds_answers().then_some(scope)
     }
 
-    /// Waits for the bucket, if the daemon has promised that.
-    async fn confirm(&self, table: &str, is_there: impl Fn() -> bool) -> Result<(), Error> {
-        match self
-            .open_site()
-            .ok()
-            .and_then(|site| site.journal.as_ref())
-            .filter(|journal| journal.holds_answers())
+    /// With `--ack bucket`, waits until the changes made so far are committed in the bucket.
+    async fn confirm(&self, scope: ChangeScope<'_>, is_replicated: impl Fn() -> bool) -> Result<(), Error> {
+        if let Some(journal) = self.journal()
+            && journal.holds_answers()
         {
-            Some(journal) => journal.confirm(table, is_there).await,
-            None => Ok(()),
+            journal.confirm(scope, is_replicated).await?;
         }
+        Ok(())
     }
 
-    /// Makes the checks that wait for nothing. Returns the stream, if there is one yet.
+    /// Runs the admission checks that do not block, and reserves disk space. Returns the target stream if it exists.
     fn admit(
         &self,
-        to: To<'_>,
-        needs: Needs,
-        check: impl Fn(Option<&Stream>) -> Result<(), Error>,
+        target: To<'_>,
+        preconditions: Needs,
+        validate: impl Fn(Option<&Stream>) -> Result<(), Error>,
     ) -> Result<Option<Stream>, Error> {
-        if let To::Stream(log) = to
-            && log.named().is_none()
+        // A single log is outside the node, so it has no claim, no journal and no disk reserve.
+        if let To::Stream(stream) = target
+            && stream.named().is_none()
         {
-            return check(Some(log)).map(|()| Some(log.clone()));
+            validate(Some(stream))?;
+            return Ok(Some(stream.clone()));
         }
-        let site = self.open_site()?;
-        site.tenure.expect_not_lost()?;
-        site.journal.iter().try_for_each(Journal::expect_taking)?;
-        if needs.rolls_back && site.journal.iter().any(Journal::holds_answers) {
-            return Err(Error::Invalid(
-                "with --ack bucket no record is ever taken back: erase its row instead".to_owned(),
-            ));
+
+        let node = self.open_site()?;
+        node.tenure.expect_not_lost()?;
+        if let Some(journal) = &node.journal {
+            journal.expect_taking()?;
+            if preconditions.rolls_back && journal.holds_answers() {
+                return Err(Error::Invalid(
+                    "with --ack bucket no record is ever taken back: erase its row instead".to_owned(),
+                ));
+            }
         }
-        let stream = match to {
+        let stream = match target {
             To::Name(name) => match self.get(name) {
-                Err(Error::NoStream(_)) if needs.makes_stream => None,
-                found => Some(found?),
+                Ok(stream) => Some(stream),
+                Err(Error::NoStream(_)) if preconditions.makes_stream => None,
+                Err(error) => return Err(error),
             },
             To::Stream(stream) => Some(stream.clone()),
             To::All => None,
         };
-        if let Some(named) = stream.as_ref().and_then(Stream::named).filter(|_| !needs.removes_stream) {
-            named.expect_not_superseded()?;
+        if let Some(stream) = &stream {
+            if let Some(named) = stream.named()
+                && !preconditions.removes_stream
+            {
+                named.expect_not_superseded()?;
+            }
+            // Changes that write to the store use no record ids, so they need not wait for renumbering.
+            if !preconditions.asks_store {
+                stream.expect_numbered()?;
+            }
         }
-        // A change that asks the store has no numbers.
-        stream.iter().filter(|_| !needs.asks_store).try_for_each(Stream::expect_numbered)?;
-        check(stream.as_ref())?;
-        needs.room.map_or(Ok(()), |bytes| site.take_room(bytes)).map(|()| stream)
+        validate(stream.as_ref())?;
+        if let Some(bytes) = preconditions.room {
+            node.take_room(bytes)?;
+        }
+        Ok(stream)
     }
 
-    async fn make_for(&self, name: &str, needs: Needs, settings: Vec<Setting>) -> Result<Stream, Error> {
-        self.ask_store(None, needs).await?;
+    async fn make_for(
+        &self,
+        name: &str,
+        preconditions: Needs,
+        settings: Vec<Setting>,
+    ) -> Result<Stream, Error> {
+        self.ask_store(None, preconditions).await?;
         self.make(name, settings).await
     }
 
-    async fn ask_store(&self, stream: Option<&Stream>, needs: Needs) -> Result<(), Error> {
-        if !needs.asks_store || stream.is_some_and(|stream| stream.named().is_none()) {
+    /// Runs a fencing check against the store, if the preconditions require one.
+    async fn ask_store(&self, stream: Option<&Stream>, preconditions: Needs) -> Result<(), Error> {
+        if !preconditions.asks_store {
             return Ok(());
         }
-        let site = Arc::clone(self.open_site()?);
-        let ask = if needs.removes_stream { Tenure::expect_unchallenged } else { Tenure::expect_own };
-        Box::pin(blocking(move || ask(&site.tenure))).await
+        if let Some(stream) = stream
+            && stream.named().is_none()
+        {
+            return Ok(());
+        }
+        let node = Arc::clone(self.open_site()?);
+        let check = move || {
+            if preconditions.removes_stream {
+                node.tenure.expect_unchallenged()
+            } else {
+                node.tenure.expect_own()
+            }
+        };
+        Box::pin(blocking(check)).await
     }
+}
+
+/// Returns whether a result tells the client something about the stream's state, as a success and some rejections do.
+/// With `--ack bucket`, such a result must wait for replication, so that a failover cannot contradict it.
+fn reveals_state<T>(result: &Result<T, Error>) -> bool {
+    matches!(
+        result,
+        Ok(_) | Err(Error::NoConsumer(_) | Error::KeyReused | Error::Log(rtrans::Error::Conflict { .. }))
+    )
 }
 
 impl Pass {
@@ -263,11 +311,12 @@ impl Pass {
         self.stream.as_ref().ok_or_else(|| Error::Invalid("this change is for one stream".to_owned()))
     }
 
-    /// Does the work of a change in a thread, unless its stream is removed.
+    /// Runs a change on a blocking thread. Fails if the stream has been removed meanwhile.
     fn in_thread<T: Send + 'static>(
         self,
         work: impl FnOnce(&Stream) -> Result<T, Error> + Send + 'static,
     ) -> std::future::Ready<Result<Answer<T>, Error>> {
-        std::future::ready(Ok(blocking(move || self.stream()?.unless_removed(work)).boxed()))
+        let completion = blocking(move || self.stream()?.unless_removed(work)).boxed();
+        std::future::ready(Ok(completion))
     }
 }

@@ -1,4 +1,4 @@
-//! The changes of a named stream as a whole.
+//! Changes that create, configure or remove a named stream.
 
 use std::future::ready;
 
@@ -10,19 +10,20 @@ use crate::site::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::settings::Consent;
 
-/// Makes a stream with these settings, unless there is one of this name.
+/// Creates a stream with these settings, unless it exists.
 #[derive(Clone, Debug, Default)]
 pub struct Make(pub Vec<Setting>);
 
-/// Stores all of some settings or none. The answer says how many rows they remove at the most.
+/// Updates settings atomically. The response is an upper limit for the number of rows that the new settings delete.
 #[derive(Clone, Debug)]
 pub struct Set(pub Vec<Setting>, pub Consent);
 
-/// Removes a stream with its log and its table. If the store fails halfway, the stream is gone, and its files go later.
+/// Removes a stream with its log and its table. If the store fails midway, the stream is gone, and its files are
+/// deleted later.
 #[derive(Clone, Copy, Debug)]
 pub struct Remove;
 
-/// Like [`Remove`], for the stream with this id alone. So a repetition cannot reach the next stream of the same name.
+/// Like [`Remove`], but only if the stream has this id. So a retry cannot remove a new stream of the same name.
 #[derive(Clone, Debug)]
 pub struct RemoveOnly(pub Option<String>);
 
@@ -38,6 +39,7 @@ impl Change for Make {
     }
 
     fn begin(self, _: Pass) -> impl Future<Output = Result<Answer<()>, Error>> + Send {
+        // The write path has already created the stream.
         ready(Ok(ready(Ok(())).boxed()))
     }
 }
@@ -51,9 +53,9 @@ impl Change for Set {
 
     fn check(&self, _: Option<&Stream>) -> Result<(), Error> {
         let count = |name| self.0.iter().filter(|setting| setting.name() == name).count();
-        if let Some(twice) = Setting::NAMES.into_iter().find(|name| count(*name) > 1) {
+        if let Some(duplicate) = Setting::NAMES.into_iter().find(|name| count(*name) > 1) {
             return Err(Error::Invalid(format!(
-                "{twice} is given twice: several bounds are separated by commas"
+                "{duplicate} is given twice: several bounds are separated by commas"
             )));
         }
         if self.0.is_empty() {
@@ -65,8 +67,9 @@ impl Change for Set {
         Ok(())
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| stream.set(&self.0, self.1))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        let Set(settings, consent) = self;
+        permit.in_thread(move |stream| stream.set(&settings, consent))
     }
 }
 
@@ -77,8 +80,8 @@ impl Change for Remove {
         Needs { asks_store: true, removes_stream: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        ready(Ok(async move { pass.streams.remove(pass.stream()?.clone()).await }.boxed()))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        ready(Ok(async move { permit.streams.remove(permit.stream()?.clone()).await }.boxed()))
     }
 }
 
@@ -90,16 +93,18 @@ impl Change for RemoveOnly {
     }
 
     fn check(&self, stream: Option<&Stream>) -> Result<(), Error> {
-        match stream {
-            Some(other) if other.about()?.id != self.0 => Err(Error::NoStream(format!(
+        if let Some(stream) = stream
+            && stream.about()?.id != self.0
+        {
+            return Err(Error::NoStream(format!(
                 "there is no stream {} with this id: it is another one by now",
-                other.name()
-            ))),
-            _ => Ok(()),
+                stream.name()
+            )));
         }
+        Ok(())
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        Remove.begin(pass)
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        Remove.begin(permit)
     }
 }

@@ -1,4 +1,4 @@
-//! The changes of the table of a named stream.
+//! Changes to the table of a named stream: pins (type overrides), erasures and recovery.
 
 use rtrans::Place;
 use sealer::Pin;
@@ -9,37 +9,41 @@ use crate::stream::Stream;
 use crate::stream::erasure::Erasing;
 use crate::stream::loss::Losses;
 
-/// Stops the pins that the table does not have yet, and removes their files. The answer has these pins.
+/// Cancels the pins that have not been applied to the table yet, and deletes their files. The response lists them.
 #[derive(Clone, Copy, Debug)]
 pub struct CancelPins;
 
-/// Makes a stream if there is none, and gives it these pins unless it has had a record. So it never writes rows again, and
-/// needs no answer of the store. The pins that it has already stay.
+/// Creates the stream if necessary, and sets these pins unless the stream has ever had a record. Existing pins stay. No
+/// rows are ever rewritten, so the change works without the store.
 #[derive(Clone, Debug)]
 pub struct Furnish(pub Vec<Pin>);
 
-/// Begins to erase the records with these numbers. The erasure is durable when the answer comes, even if the store is away.
-/// With a place from [`Stream::last_place`], it is refused if the numbers up to there may have gone to other records since.
+/// Starts to erase the records with these ids. The request is durable once acknowledged, even if the store is
+/// unreachable.
+///
+/// With a place (a record id and its timeline) from `Stream::last_place`, the request is rejected if the ids up to that
+/// place may have been reassigned since.
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>, pub Option<Place>);
 
-/// Seals again what the store has lost, and gives up what the log does not have either, so that the table answers.
+/// Makes a table queryable again after the store has lost files: seals their records again, and gives up the records
+/// that the log no longer has.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoss;
 
-/// Lets a table work again that was paused. The answer says whether it was.
+/// Resumes the work on a paused table. The response says whether the table was paused.
 #[derive(Clone, Copy, Debug)]
 pub struct Resume;
 
 impl Change for Resume {
     type Done = bool;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(Stream::resume)
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(Stream::resume)
     }
 }
 
-/// The answer comes when the table has the type.
+/// A pin completes when the table has the new type.
 impl Change for Pin {
     type Done = ();
 
@@ -47,8 +51,8 @@ impl Change for Pin {
         Needs { makes_stream: true, asks_store: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(|stream| stream.pin(self))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(|stream| stream.pin(self))
     }
 }
 
@@ -59,8 +63,8 @@ impl Change for Furnish {
         Needs { makes_stream: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(|stream| stream.furnish(self.0))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(|stream| stream.furnish(self.0))
     }
 }
 
@@ -71,16 +75,20 @@ impl Change for CancelPins {
         Needs { asks_store: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(Stream::cancel_pins)
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(Stream::cancel_pins)
     }
 }
 
 impl Change for Erase {
     type Done = Erasing;
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(move |stream| stream.begin_erasure(self.0, self.1).and_then(|()| stream.erasing_now()))
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        let Erase(ids, last_place) = self;
+        permit.in_thread(move |stream| {
+            stream.begin_erasure(ids, last_place)?;
+            stream.erasing_now()
+        })
     }
 }
 
@@ -91,7 +99,7 @@ impl Change for AcceptLoss {
         Needs { asks_store: true, ..Needs::default() }
     }
 
-    fn begin(self, pass: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
-        pass.in_thread(Stream::accept_loss)
+    fn begin(self, permit: Pass) -> impl Future<Output = Result<Answer<Self::Done>, Error>> + Send {
+        permit.in_thread(Stream::accept_loss)
     }
 }

@@ -1,7 +1,7 @@
-//! Groups of readers, as Kafka's clients have them. The position of a group in a stream is a consumer of that stream's log.
+//! Kafka consumer groups and their expiry. A group's position in a stream is stored as a consumer of that stream's log.
 //!
-//! The directory only has the names of the groups, and how long each has been idle. That time is counted while the daemon
-//! runs, so neither a clock that jumps nor a long pause lets a group expire.
+//! The directory only records each group's name and idle time. Idle time accrues only while the server runs, so neither
+//! a clock jump nor a long downtime expires a group.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
@@ -13,48 +13,49 @@ use host::locked;
 use crate::error::Error;
 use crate::log::group_name::{consumer_of, group_of};
 use crate::registry::Streams;
-use crate::site::dir::StreamsDir;
+use crate::site::dir::{ChangeScope, StreamsDir};
 use crate::stream::Stream;
 
 const GROUPS_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// Each group with the milliseconds for which it has been idle. Locked while it is written, and while a group is removed.
+    /// The idle time of each group in milliseconds. Locked while the list is saved, and while a group is removed.
     idle: Mutex<BTreeMap<String, u64>>,
-    /// The groups that were used since the idle times were last counted.
+    /// The groups that were used since the idle times were last updated.
     used: Mutex<HashSet<String>>,
-    /// Whether the directory had no list, so that the logs have to say which groups there are.
+    /// Whether the directory had no list of groups, so that the list must be rebuilt from the consumers of the logs.
     is_in_doubt: AtomicBool,
 }
 
 impl Groups {
     pub(super) fn read(&self, dir: &StreamsDir) {
-        let known = dir.groups();
-        self.is_in_doubt.store(known.is_none(), Ordering::Relaxed);
-        *locked(&self.idle) = known.unwrap_or_default();
+        let stored = dir.groups();
+        self.is_in_doubt.store(stored.is_none(), Ordering::Relaxed);
+        *locked(&self.idle) = stored.unwrap_or_default();
     }
 }
 
-/// These methods may wait for the disk, unless they say otherwise.
+/// These methods may block on the disk, unless they say otherwise.
 impl Streams {
-    /// Returns the names of the groups that have committed.
+    /// Returns the names of the groups that have committed offsets.
     pub fn groups(&self) -> Vec<String> {
         locked(&self.0.groups.idle).keys().cloned().collect()
     }
 
-    /// Notes that a group is in use, so that it does not expire. It waits for nothing.
+    /// Marks a group as in use, so that it does not expire. Does not block.
     pub fn keep_group(&self, group: &str) {
         let mut used = locked(&self.0.groups.used);
-        // Groups without a position count too, and a client can make up any number of them.
+        // The set needs a limit: it includes groups without offsets, and a client can invent any number of those.
         if used.len() < 2 * GROUPS_MAX && !used.contains(group) {
             used.insert(group.to_owned());
         }
     }
 
-    /// Writes a group down before it gets a position, so that no consumer is left that could never expire.
+    /// Persists a group before its first commit, so that a crash cannot leave a consumer that never expires.
     pub(crate) fn note_group(&self, group: &str) -> Result<(), Error> {
-        let (site, mut idle) = (self.open_site()?, locked(&self.0.groups.idle));
+        let node = self.open_site()?;
+        let mut idle = locked(&self.0.groups.idle);
         if !idle.contains_key(group) {
             if idle.len() >= GROUPS_MAX {
                 return Err(Error::TooLarge(format!(
@@ -62,9 +63,10 @@ impl Streams {
                 )));
             }
             idle.insert(group.to_owned(), 0);
-            site.dir.save_groups(&idle).inspect_err(|_| {
+            if let Err(error) = node.dir.save_groups(&idle) {
                 idle.remove(group);
-            })?;
+                return Err(error);
+            }
         }
         self.keep_group(group);
         Ok(())
@@ -73,73 +75,97 @@ impl Streams {
     /// Returns whether a group has an offset in a stream.
     ///
     /// # Errors
-    /// Those of [`Streams::find`] and of the log.
+    /// Those of [`Streams::find`], and log errors.
     pub fn has_position(&self, group: &str, stream: &str) -> Result<bool, Error> {
         Ok(self.find(stream)?.reader()?.consumer_status(&consumer_of(group))?.is_some())
     }
 
-    /// Returns what [`StoreMembers`](crate::StoreMembers) has stored, as far as it can be read.
+    /// Returns the membership states that [`StoreMembers`](crate::StoreMembers) has stored, skipping unreadable ones.
     pub fn stored_members(&self) -> Vec<Vec<u8>> {
-        self.open_site().map(|site| site.dir.members()).unwrap_or_default()
+        self.open_site().map(|node| node.dir.members()).unwrap_or_default()
     }
 
-    /// Removes a group with its positions. Returns whether there was one.
+    /// Removes a group and its offsets. Returns whether the group existed.
     pub(crate) fn remove_group(&self, group: &str) -> Result<bool, Error> {
-        let (site, mut idle) = (self.open_site()?, locked(&self.0.groups.idle));
+        let node = self.open_site()?;
+        let mut idle = locked(&self.0.groups.idle);
         if !idle.contains_key(group) {
             return Ok(false);
         }
         self.remove_positions(&HashSet::from([consumer_of(group)]))?;
         idle.remove(group);
-        site.dir.save_groups(&idle).map(|()| true)
+        node.dir.save_groups(&idle)?;
+        Ok(true)
     }
 
-    /// Adds some time to that of each group that was not used, and removes the groups that have been idle for too long.
-    pub(crate) fn age_groups(&self, passed: Duration) -> Result<(), Error> {
-        let site = self.open_site()?;
-        site.tenure.expect_not_lost()?;
-        let found = if self.0.groups.is_in_doubt.swap(false, Ordering::Relaxed) {
+    /// Adds `elapsed` to the idle time of each unused group, and removes the groups that have expired.
+    pub(crate) fn age_groups(&self, elapsed: Duration) -> Result<(), Error> {
+        let node = self.open_site()?;
+        node.tenure.expect_not_lost()?;
+        let discovered = if self.0.groups.is_in_doubt.swap(false, Ordering::Relaxed) {
             self.groups_in_logs()
         } else {
             Vec::new()
         };
         let mut idle = locked(&self.0.groups.idle);
-        let (before, used) = (idle.clone(), std::mem::take(&mut *locked(&self.0.groups.used)));
-        for (group, time) in idle.iter_mut() {
-            *time =
-                if used.contains(group) { 0 } else { time.saturating_add(quantity::milliseconds(passed)) };
+        let before = idle.clone();
+        let used = std::mem::take(&mut *locked(&self.0.groups.used));
+        for (group, idle_ms) in idle.iter_mut() {
+            *idle_ms = if used.contains(group) {
+                0
+            } else {
+                idle_ms.saturating_add(quantity::milliseconds(elapsed))
+            };
         }
-        for group in found {
+        for group in discovered {
             idle.entry(group).or_default();
         }
-        let is_expired = |time: &u64| Duration::from_millis(*time) > site.rules().group_expiry;
-        let expired: HashSet<String> =
-            idle.iter().filter(|(_, time)| is_expired(time)).map(|(group, _)| consumer_of(group)).collect();
+        let is_expired = |idle_ms: &u64| Duration::from_millis(*idle_ms) > node.rules().group_expiry;
+        let expired: HashSet<String> = idle
+            .iter()
+            .filter(|(_, idle_ms)| is_expired(idle_ms))
+            .map(|(group, _)| consumer_of(group))
+            .collect();
         if !expired.is_empty() {
             self.remove_positions(&expired)?;
             idle.retain(|group, _| !expired.contains(&consumer_of(group)));
         }
-        if *idle == before { Ok(()) } else { site.dir.save_groups(&idle) }
+        if *idle != before {
+            node.dir.save_groups(&idle)?;
+        }
+        Ok(())
     }
 
     fn groups_in_logs(&self) -> Vec<String> {
-        let consumers = |stream: &Stream| stream.reader().ok()?.consumers().ok();
-        let all = self.named().into_iter().filter_map(|stream| stream.step(consumers).flatten()).flatten();
-        all.filter_map(|consumer| group_of(&consumer.name).map(str::to_owned)).collect()
+        let mut groups = Vec::new();
+        for stream in self.named() {
+            let consumers = stream.step(|stream| stream.reader().ok()?.consumers().ok());
+            for consumer in consumers.flatten().unwrap_or_default() {
+                if let Some(group) = group_of(&consumer.name) {
+                    groups.push(group.to_owned());
+                }
+            }
+        }
+        groups
     }
 
-    /// Returns the first failure, after all streams were tried.
+    /// Removes these consumers from all streams. Tries every stream, and then returns the first error.
     fn remove_positions(&self, consumers: &HashSet<String>) -> Result<(), Error> {
-        let remove = |stream: &Stream| {
+        let remove_from = |stream: &Stream| {
             let opened = stream.log().opened()?;
-            let all = opened.reader.consumers()?.into_iter();
-            all.filter(|one| consumers.contains(&one.name)).try_for_each(|one| {
-                let left = stream.remove_consumer(&one.name);
-                stream.named().inspect(|named| named.site.dir.touch(&named.table));
-                left
-            })
+            for consumer in opened.reader.consumers()? {
+                if consumers.contains(&consumer.name) {
+                    let result = stream.remove_consumer(&consumer.name);
+                    // Even a failed removal may have changed files.
+                    if let Some(named) = stream.named() {
+                        named.site.dir.touch(ChangeScope::Table(&named.table));
+                    }
+                    result?;
+                }
+            }
+            Ok(())
         };
-        let removed: Vec<_> = self.named().iter().filter_map(|stream| stream.step(remove)).collect();
-        removed.into_iter().collect()
+        let results: Vec<_> = self.named().iter().filter_map(|stream| stream.step(remove_from)).collect();
+        results.into_iter().collect()
     }
 }

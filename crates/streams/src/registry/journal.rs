@@ -1,4 +1,4 @@
-//! What a daemon asks of the journal of its streams.
+//! The server's interface to the journal: replication lag, fencing and handover.
 
 use std::time::Duration;
 
@@ -7,41 +7,46 @@ use crate::registry::Streams;
 use crate::site::journal::Journal;
 
 impl Streams {
-    fn journal(&self) -> Option<&Journal> {
+    pub(crate) fn journal(&self) -> Option<&Journal> {
         self.0.site.get()?.journal.as_ref()
     }
 
-    /// Returns whether the answer to a change of a named stream waits for the bucket.
+    /// Returns whether changes to named streams are acknowledged only after their commit in the bucket.
     pub fn holds_answers(&self) -> bool {
         self.journal().is_some_and(Journal::holds_answers)
     }
 
-    /// Returns how long the oldest change has waited that is not in the bucket. `None` without a journal.
+    /// Returns the replication lag: the age of the oldest change that is not in the bucket. `None` without a journal.
     pub fn journal_behind(&self) -> Option<Duration> {
         self.journal().map(Journal::behind)
     }
 
-    /// Returns what other daemons know this one by, while it has its namespace.
+    /// Returns the id of this server's claim, by which other servers recognize the owner. `None` before the claim is
+    /// written, and after fencing.
     pub fn owner_id(&self) -> Option<&str> {
-        let tenure = &self.0.site.get()?.tenure;
-        tenure.id().filter(|_| tenure.expect_not_lost().is_ok())
+        let ownership = &self.0.site.get()?.tenure;
+        ownership.expect_not_lost().ok()?;
+        ownership.id()
     }
 
-    /// Returns why a daemon that holds its answers can give none any more: it was overtaken, or its disk has failed. For any
-    /// other daemon it never returns.
+    /// With `--ack bucket`, waits until the server can no longer acknowledge changes, because it is fenced or its disk
+    /// has failed, and returns the reason. Otherwise never returns.
     pub async fn until_unable(&self) -> Error {
-        match self.journal().filter(|journal| journal.holds_answers()) {
-            Some(journal) => journal.until_over().await,
-            None => std::future::pending().await,
+        match self.journal() {
+            Some(journal) if journal.holds_answers() => journal.until_over().await,
+            _ => std::future::pending().await,
         }
     }
 
-    /// Copies the last changes to the journal, and says there that another daemon may go on at once. It waits for the bucket.
-    /// Unless answers are held, no change may be acknowledged after this has begun.
+    /// Replicates the last changes and writes a handover, so that a standby can take over at once. Blocks on the
+    /// bucket. With `--ack disk`, the caller must acknowledge no change once this call has started.
     ///
     /// # Errors
-    /// Those of the disk and the bucket. The directory may then have changes that the journal lacks.
+    /// Disk and bucket errors. The directory may then have changes that the journal lacks.
     pub fn say_farewell(&self) -> Result<(), Error> {
-        self.journal().map_or(Ok(()), Journal::say_farewell)
+        match self.journal() {
+            Some(journal) => journal.say_farewell(),
+            None => Ok(()),
+        }
     }
 }

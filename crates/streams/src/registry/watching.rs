@@ -1,5 +1,6 @@
-//! The tasks that watch over all streams: they look at their disk, at their store, and at their groups of readers.
+//! The node's background tasks: they monitor disk space, poll the store for fencing, and expire consumer groups.
 
+use std::collections::BTreeSet;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -11,15 +12,19 @@ use crate::error::{Error, blocking};
 use crate::registry::start::card_from_store;
 use crate::registry::{Shared, Streams, Unreadable};
 
-/// How often the disk is looked at, and the store asked whether the namespace is still this daemon's.
+/// How often the free disk space is checked.
 const ROOM_EVERY: Duration = Duration::from_millis(500);
+
+/// How often the fencing check runs.
 const CLAIM_EVERY: Duration = Duration::from_secs(10);
+
+/// The longest interval between two checks for expired groups.
 const GROUPS_EVERY: Duration = Duration::from_mins(10);
 
 /// How often the files of old snapshots are removed.
 const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
-/// What mends a log and a table that do not belong together. It ends a sentence.
+/// The hint at the end of an error message about a log and a table that do not belong together.
 const TAKE_OVER: &str = " (after a restored backup, a lost log or a forced truncate, start the daemon once with --take-over, which keeps the records of both)";
 
 pub(super) async fn sweep(objects: Objects) {
@@ -30,20 +35,21 @@ pub(super) async fn sweep(objects: Objects) {
     }
 }
 
-pub(super) async fn watch_site(own: Weak<Shared>) {
-    tokio::join!(watch_room(&own), watch_store(&own), watch_groups(&own));
+pub(super) async fn watch_site(registry: Weak<Shared>) {
+    tokio::join!(watch_room(&registry), watch_store(&registry), watch_groups(&registry));
 }
 
-/// Wakes the keepers when the store's disk becomes short of space or recovers, so that they delete or merge.
-async fn watch_room(own: &Weak<Shared>) {
+/// Updates the free disk space. Wakes the keepers (compactors) when the store's disk runs short of space or recovers,
+/// so that they delete or compact.
+async fn watch_room(registry: &Weak<Shared>) {
     let mut was_short = false;
-    while let Some(own) = own.upgrade().map(Streams) {
+    while let Some(streams) = registry.upgrade().map(Streams) {
         let check = move || {
-            own.look_at_room();
-            let is_short =
-                own.open_site().ok().and_then(|site| site.store_space()).is_some_and(|space| space.is_short);
+            streams.look_at_room();
+            let store_space = streams.open_site().ok().and_then(|node| node.store_space());
+            let is_short = store_space.is_some_and(|space| space.is_short);
             if is_short != was_short {
-                for stream in own.named() {
+                for stream in streams.named() {
                     stream.outputs().iter().for_each(|output| output.wake_keeper());
                 }
             }
@@ -54,68 +60,76 @@ async fn watch_room(own: &Weak<Shared>) {
     }
 }
 
-/// Lets groups expire. Their idle times are written down at each look, so the looks are rare unless the expiry is short.
-async fn watch_groups(own: &Weak<Shared>) {
-    let mut passed = Duration::ZERO;
-    while let Some(own) = own.upgrade().map(Streams) {
-        let Ok(expiry) = own.open_site().map(|site| site.rules().group_expiry) else { return };
-        let _tried_again_and_reported_by_the_logs = blocking(move || own.age_groups(passed)).await;
-        passed = (expiry / 4).clamp(ROOM_EVERY, GROUPS_EVERY);
-        sleep(passed).await;
+/// Expires consumer groups. Each check saves the idle times, so checks are rare unless the expiry is short.
+async fn watch_groups(registry: &Weak<Shared>) {
+    let mut elapsed = Duration::ZERO;
+    while let Some(streams) = registry.upgrade().map(Streams) {
+        let Ok(expiry) = streams.open_site().map(|node| node.rules().group_expiry) else { return };
+        let _retried_and_reported_by_the_logs = blocking(move || streams.age_groups(elapsed)).await;
+        elapsed = (expiry / 4).clamp(ROOM_EVERY, GROUPS_EVERY);
+        sleep(elapsed).await;
     }
 }
 
-async fn watch_store(own: &Weak<Shared>) {
-    // The first try of a removal may come before the daemon has opened its cache.
-    let (mut is_compared, mut is_first) = (false, true);
-    while let Some(own) = own.upgrade().map(Streams) {
-        match own.look_at_store(is_compared).await {
-            Err(Error::Claimed(taken)) => {
-                return tracing::warn!("{taken}: this one takes no more records, and seals none");
+/// Polls the store until this server is fenced.
+async fn watch_store(registry: &Weak<Shared>) {
+    let mut are_tables_compared = false;
+    let mut is_first_poll = true;
+    while let Some(streams) = registry.upgrade().map(Streams) {
+        match streams.look_at_store(are_tables_compared).await {
+            Ok(()) => are_tables_compared = true,
+            Err(Error::Claimed(reason)) => {
+                tracing::warn!("{reason}: this one takes no more records, and seals none");
+                return;
             }
-            // The sealers report a store that fails.
-            looked => is_compared |= looked.is_ok(),
+            // The sealers report a failing store.
+            Err(_) => {}
         }
-        let pause =
-            if is_first && !locked(&own.0.state).removed.is_empty() { ROOM_EVERY } else { CLAIM_EVERY };
-        drop(own);
-        is_first = false;
+        // The first attempt to finish a removal may precede the opening of the cache, so it is retried soon.
+        let should_retry_soon = is_first_poll && !locked(&streams.0.state).removed.is_empty();
+        let pause = if should_retry_soon { ROOM_EVERY } else { CLAIM_EVERY };
+        drop(streams);
+        is_first_poll = false;
         sleep(pause).await;
     }
 }
 
 impl Streams {
+    /// Updates the free disk space, and checks that the data directory is still mounted.
     pub(crate) fn look_at_room(&self) {
-        let Ok(site) = self.open_site() else { return };
-        let (space, away) =
-            (site.dir.space(), site.dir.expect_in_place().err().map(|error| error.to_string()));
+        let Ok(node) = self.open_site() else { return };
+        let space = node.dir.space();
+        let dir_error = node.dir.expect_in_place().err().map(|error| error.to_string());
         if let Some(space) = space {
-            site.room.note(space, site.rules().keep_free);
+            node.room.note(space, node.rules().keep_free);
         }
         let mut state = locked(&self.0.state);
-        (state.away, state.free_bytes) = (away, space.map(|space| space.free));
+        state.away = dir_error;
+        state.free_bytes = space.map(|space| space.free);
     }
 
-    /// Notices a take-over, and finishes the removals that were interrupted. Unless that has succeeded before, it also compares
-    /// the tables of the store with the streams of the directory.
-    pub(crate) async fn look_at_store(&self, is_compared: bool) -> Result<(), Error> {
-        let site = std::sync::Arc::clone(self.open_site()?);
-        let listed = blocking(move || {
-            site.tenure.expect_own()?;
-            Ok((!is_compared).then(|| site.cards.tables()).transpose())
+    /// Runs the fencing check, and finishes interrupted removals. Unless `are_tables_compared`, also compares the
+    /// tables in the store with the streams in the directory.
+    pub(crate) async fn look_at_store(&self, are_tables_compared: bool) -> Result<(), Error> {
+        let node = std::sync::Arc::clone(self.open_site()?);
+        let checked = blocking(move || {
+            node.tenure.expect_own()?;
+            // A failed listing is reported only after the removals have been attempted.
+            Ok(if are_tables_compared { Ok(BTreeSet::new()) } else { node.cards.tables() })
         });
-        let listed = listed.await.inspect_err(|error| {
-            let mut state = locked(&self.0.state);
-            let overtaken = state.members.values_mut().filter(|_| matches!(error, Error::Claimed(_)));
-            overtaken
-                .filter(|member| member.stream.named().is_some())
-                .for_each(|member| member.tasks.clear());
-        })?;
+        let tables_to_compare = match checked.await {
+            Ok(listing) => listing,
+            Err(fenced @ Error::Claimed(_)) => {
+                self.stop_named_tasks();
+                return Err(fenced);
+            }
+            Err(error) => return Err(error),
+        };
         let removed = locked(&self.0.state).removed.clone();
         for table in removed {
-            let _tried_again = self.in_turn(table, Streams::finish_removal).await;
+            let _retried_at_next_poll = self.in_turn(table, Streams::finish_removal).await;
         }
-        for table in listed?.into_iter().flatten() {
+        for table in tables_to_compare? {
             if !matches!(self.of_table(&table), Ok(Some(_))) {
                 self.in_turn(table, Streams::compare_table).await?;
             }
@@ -123,49 +137,73 @@ impl Streams {
         Ok(())
     }
 
+    /// Stops the sealing and the maintenance of all named streams, after fencing.
+    fn stop_named_tasks(&self) {
+        let mut state = locked(&self.0.state);
+        for member in state.members.values_mut() {
+            if member.stream.named().is_some() {
+                member.stop_tasks();
+            }
+        }
+    }
+
+    /// Runs `work` on a blocking thread while holding the table's lock.
     async fn in_turn(
         &self,
         table: String,
         work: fn(&Streams, &str) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (own, turn) = (self.clone(), self.turn_for(&table).await);
-        blocking(move || work(&own, &table).map(|()| drop(turn))).await
+        let streams = self.clone();
+        let table_lock = self.turn_for(&table).await;
+        blocking(move || {
+            let _table_lock = table_lock;
+            work(&streams, &table)
+        })
+        .await
     }
 
-    /// Gives a stream the card of the store if it has lost its own. After a restored backup, the store may also have tables that
-    /// the directory has never heard of.
+    /// Handles a table in the store that has no open stream. If only the local metadata is lost, repairs it from the
+    /// store. If the directory lacks the stream entirely, as after restoring a backup, marks the table as unreadable.
     fn compare_table(&self, table: &str) -> Result<(), Error> {
-        let (site, state) = (self.open_site()?, locked(&self.0.state));
-        let lacks_card = state.unreadable.get(table).is_some_and(|one| one.lacks_card);
-        // Its stream may have been made or removed since the list.
-        if state.knows(table) && !lacks_card {
+        let node = self.open_site()?;
+        let state = locked(&self.0.state);
+        let lacks_metadata = state.unreadable.get(table).is_some_and(|unreadable| unreadable.lacks_card);
+        // The stream may have been created or removed since the store was listed.
+        if state.knows(table) && !lacks_metadata {
             return Ok(());
         }
         drop(state);
-        let has_chunks = match card_from_store(site, table) {
-            Ok(Some(card)) if lacks_card => {
-                site.dir.save_card(table, &card)?;
+
+        let stored = card_from_store(node, table);
+        if lacks_metadata {
+            if let Ok(Some(metadata)) = stored {
+                node.dir.save_card(table, &metadata)?;
                 tracing::warn!(
-                    stream = card.name,
+                    stream = metadata.name,
                     "its stream.json was damaged or missing, and is taken from the store"
                 );
-                self.start(&self.stream_with(card, site));
-                return Ok(());
+                self.start(&self.stream_with(metadata, node));
             }
-            Ok(Some(card)) => {
-                site.cards.store_in(&card.folder()).dataset().map(|name| name.is_some()).map_err(Error::from)
-            }
-            other => other.map(|_| false),
-        };
-        if !lacks_card
-            && (matches!(has_chunks, Err(Error::Tables(sealer::Error::Damaged { .. }))) || has_chunks?)
-        {
-            let why = format!(
-                "the store has its table, and the directory {} has no log of it{TAKE_OVER}",
-                site.site.dir.display()
-            );
-            locked(&self.0.state).unreadable.insert(table.to_owned(), Unreadable { why, lacks_card: false });
+            return Ok(());
         }
-        Ok(())
+        let dataset = match stored {
+            Ok(Some(metadata)) => node.cards.store_in(&metadata.folder()).dataset().map_err(Error::from),
+            Ok(None) => Ok(None),
+            Err(error) => Err(error),
+        };
+        match dataset {
+            Ok(None) => Ok(()),
+            // A damaged table may have rows too, so it must not be treated as empty.
+            Ok(Some(_)) | Err(Error::Tables(sealer::Error::Damaged { .. })) => {
+                let reason = format!(
+                    "the store has its table, and the directory {} has no log of it{TAKE_OVER}",
+                    node.site.dir.display()
+                );
+                let unreadable = Unreadable { why: reason, lacks_card: false };
+                locked(&self.0.state).unreadable.insert(table.to_owned(), unreadable);
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
     }
 }

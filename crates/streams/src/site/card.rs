@@ -1,7 +1,9 @@
-//! `Card`: who a stream is, and what people have decided about it. Its directory has one, and so has the store.
+//! `StreamMetadata`: a stream's identity, pins (type overrides) and settings. The directory and the store each have a
+//! copy.
 //!
-//! The two may disagree after a restored backup or a take-over. Each decision has a time that is later than that of all
-//! decisions which its daemon knew, so the later one wins even if a clock is wrong. `docs/formats/streams.md` has the format.
+//! The copies can differ after a restored backup or a failover, and are merged by last-writer-wins. Each update gets a
+//! timestamp after all updates that its server knew of, so the order is right even if a clock is wrong.
+//! `docs/formats/streams.md` specifies the format.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +16,11 @@ use crate::site::settings;
 
 const VERSION: u32 = 2;
 
-/// How many earlier streams of its name a card remembers. Beyond that, the times at which they were made decide.
+/// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
+/// order.
 const EARLIER_MAX: usize = 256;
 
-/// No decision has an earlier time, except for the pins of version 1, which have their places in its list.
+/// The lowest timestamp of an update. Pins from version 1 had none, and use their index in its list instead.
 const DATED_FROM_MS: u64 = 1 << 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,26 +28,27 @@ const DATED_FROM_MS: u64 = 1 << 32;
 pub(crate) struct Card {
     version: u32,
     pub(crate) name: String,
-    /// `None` for a card of version 1, until it has met the store.
+    /// `None` for metadata of version 1, until it has been merged with the store's.
     pub(crate) id: Option<String>,
-    /// The folder of its table in the namespace. `None` until it has met the store.
+    /// The table's folder in the namespace. `None` until the metadata has been merged with the store's.
     folder: Option<String>,
     made_ms: u64,
-    /// The ids of the removed streams that had its table's name, the oldest first.
+    /// The ids of the removed streams that had the same table name, oldest first.
     earlier: Vec<String>,
     pub(crate) is_removed: bool,
-    /// By their paths.
+    /// Keyed by column path.
     pins: BTreeMap<String, Decided<Pin>>,
     settings: BTreeMap<String, Decided<String>>,
-    /// No later record was ever erased.
+    /// The highest record id that was ever erased.
     pub(crate) erased_upto: u64,
 }
 
+/// A value with the timestamp of its last update, for last-writer-wins merging.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Decided<T> {
     at_ms: u64,
-    /// `None` if it was taken back.
+    /// `None` if the update has unset the value.
     value: Option<T>,
 }
 
@@ -55,45 +59,49 @@ struct FirstVersion {
     pins: Vec<Pin>,
 }
 
-/// Why a card cannot be read.
+/// Why stream metadata cannot be decoded.
 #[derive(Debug)]
 pub(crate) enum Flaw {
     Damaged(String),
-    /// A later program wrote it, so it must not be replaced.
+    /// A newer version of Loghold wrote the metadata, so it must not be overwritten.
     Later(u32),
 }
 
 impl Card {
-    /// Returns the card of a new stream.
+    /// Returns the metadata of a new stream, with a random id.
     pub(crate) fn new(name: &str, now_ms: u64) -> Card {
         Card { id: Some(random_id()), made_ms: now_ms, ..Card::of_first(name) }
     }
 
-    /// Returns the card of a stream that an earlier program has made.
+    /// Returns metadata with only a name, as for a stream that an older version of Loghold created.
     pub(crate) fn of_first(name: &str) -> Card {
-        let (id, folder, made_ms, earlier, is_removed, pins, settings, erased_upto) = Default::default();
         Card {
             version: VERSION,
             name: name.to_owned(),
-            id,
-            folder,
-            made_ms,
-            earlier,
-            is_removed,
-            pins,
-            settings,
-            erased_upto,
+            id: None,
+            folder: None,
+            made_ms: 0,
+            earlier: Vec::new(),
+            is_removed: false,
+            pins: BTreeMap::new(),
+            settings: BTreeMap::new(),
+            erased_upto: 0,
         }
     }
 
-    /// Returns what the name of a table's folder says about its stream. `None` if no stream can have that folder.
+    /// Reconstructs metadata from the name of a table's folder. Returns `None` if the stream cannot have that folder.
     pub(crate) fn of_folder(name: &str, folder: &str) -> Option<Card> {
-        let id = folder.split_once('-').map(|(_, id)| id.to_owned());
-        let card = Card { folder: id.as_ref().map(|_| folder.to_owned()), id, ..Card::of_first(name) };
-        card.check().ok().map(|()| card)
+        let mut metadata = Card::of_first(name);
+        if let Some((_, id)) = folder.split_once('-') {
+            metadata.id = Some(id.to_owned());
+            metadata.folder = Some(folder.to_owned());
+        }
+        metadata.check().ok()?;
+        Some(metadata)
     }
 
-    /// Returns whether it was not there when its stream was made, so that it may lack decisions.
+    /// Returns whether the metadata was reconstructed after the stream's creation, so that it may lack pins or
+    /// settings.
     pub(crate) fn is_younger_than_stream(&self) -> bool {
         self.made_ms == 0
     }
@@ -106,9 +114,9 @@ impl Card {
         let bytes = checksum::strip("", bytes)
             .map_err(|_| Flaw::Damaged("it does not match its checksum".to_owned()))?;
         let damaged = |error: serde_json::Error| Flaw::Damaged(error.to_string());
-        let card: Card = match serde_json::from_slice(&bytes).map_err(damaged)? {
+        let metadata: Card = match serde_json::from_slice(&bytes).map_err(damaged)? {
             Version { version: Some(VERSION) } => serde_json::from_slice(&bytes).map_err(damaged)?,
-            Version { version: Some(later) } => return Err(Flaw::Later(later)),
+            Version { version: Some(newer) } => return Err(Flaw::Later(newer)),
             Version { version: None } => {
                 let FirstVersion { name, pins } = serde_json::from_slice(&bytes).map_err(damaged)?;
                 let pins =
@@ -116,83 +124,99 @@ impl Card {
                 Card { pins: pins.collect(), ..Card::of_first(&name) }
             }
         };
-        card.check().map(|()| card).map_err(Flaw::Damaged)
+        metadata.check().map_err(Flaw::Damaged)?;
+        Ok(metadata)
     }
 
-    /// A folder is removed with all that is in it, so a card must not name that of another table.
+    /// Validates the name, the folder and the settings. A removal deletes the folder's contents, so the folder must not
+    /// be that of another table.
     fn check(&self) -> Result<(), String> {
         expect_stream_name(&self.name).map_err(|error| error.to_string())?;
-        let (table, id) = (table_of(&self.name), self.id.as_deref().unwrap_or_default());
+        let table = table_of(&self.name);
+        let id = self.id.as_deref().unwrap_or_default();
         if !id.bytes().all(|byte| byte.is_ascii_hexdigit())
             || ![later_folder(&table, id), table].contains(&self.folder())
         {
             return Err("its folder is not one of its table".to_owned());
         }
-        let mut values =
-            self.settings.iter().filter_map(|(name, decided)| Some((name, decided.value.as_ref()?)));
-        values.try_for_each(|(name, text)| {
-            settings::check(name, text).map_err(|why| format!("its setting {name}: {why}"))
-        })
+        for (name, setting) in &self.settings {
+            if let Some(text) = &setting.value {
+                settings::check(name, text).map_err(|reason| format!("its setting {name}: {reason}"))?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        checksum::add(&serde_json::to_vec(self).expect("numbers, texts and lists become JSON"))
+        checksum::add(&serde_json::to_vec(self).expect("metadata is always serializable"))
     }
 
-    /// Returns the folder of its table. Before it has met the store, that is a guess.
+    /// Returns the folder of the stream's table. Until the metadata has been merged with the store's, this is a guess.
     pub(crate) fn folder(&self) -> String {
         self.folder.clone().unwrap_or_else(|| table_of(&self.name))
     }
 
-    /// Returns whether it says nothing that the same card would not learn again from the store, or without one.
+    /// Returns whether this metadata equals `other`, except that it spells out the folder. In that case nothing is lost
+    /// if only `other` is saved.
     pub(crate) fn follows_from(&self, other: &Card) -> bool {
         *self == Card { folder: Some(other.folder()), ..other.clone() }
     }
 
-    /// Returns what holds if this is a directory's card, and the store has another one or none. `None` if a later decision
-    /// has removed this stream.
+    /// Merges this local metadata with the store's, if the store has any. Returns `None` if this stream has been
+    /// removed.
     pub(crate) fn meet(&self, stored: Option<&Card>) -> Option<Card> {
         let id = self.id.clone().unwrap_or_else(random_id);
-        let own = || Card { id: Some(id.clone()), folder: Some(self.folder()), ..self.clone() };
-        let Some(stored) = stored else { return Some(own()) };
-        // A stream without an id is the first that the store knows of its name.
+        let completed = || Card { id: Some(id.clone()), folder: Some(self.folder()), ..self.clone() };
+        let Some(stored) = stored else { return Some(completed()) };
+        // Both describe the same stream. A stream without an id is the first of its name.
         if stored.id == self.id || (self.id.is_none() && stored.earlier.is_empty()) {
-            return (!stored.is_removed).then(|| stored.with_decisions_of(self));
-        }
-        let is_forgotten = stored.earlier.len() >= EARLIER_MAX && self.made_ms < stored.made_ms;
-        if self.id.is_none() || stored.earlier.contains(&id) || is_forgotten {
-            return None;
-        }
-        if stored.id.as_ref().is_some_and(|stored| self.earlier.contains(stored)) {
-            // It is the store that was restored.
-            return Some(own());
-        }
-        if !stored.is_removed {
-            // Its directory did not know that the name had a stream. Whoever has sent to the name meant that one.
+            if stored.is_removed {
+                return None;
+            }
             return Some(stored.with_decisions_of(self));
         }
+        // The store has a later stream of this name.
+        let predates_history = stored.earlier.len() >= EARLIER_MAX && self.made_ms < stored.made_ms;
+        if self.id.is_none() || stored.earlier.contains(&id) || predates_history {
+            return None;
+        }
+        if stored.id.as_ref().is_some_and(|stored_id| self.earlier.contains(stored_id)) {
+            // The store has an earlier stream of this name, so the store was restored from a backup.
+            return Some(completed());
+        }
+        if !stored.is_removed {
+            // The directory created a stream without knowing that the name was in use. Producers meant the existing
+            // one.
+            return Some(stored.with_decisions_of(self));
+        }
+        // This stream succeeds a removed one, and gets a new folder.
         let mut earlier: Vec<String> = stored.earlier.iter().chain(&stored.id).cloned().collect();
         earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
-        let (folder, made_ms) =
-            (Some(later_folder(&table_of(&self.name), &id)), self.made_ms.max(stored.made_ms + 1));
-        Some(Card { folder, made_ms, earlier, ..own() })
+        let folder = Some(later_folder(&table_of(&self.name), &id));
+        let made_ms = self.made_ms.max(stored.made_ms + 1);
+        Some(Card { folder, made_ms, earlier, ..completed() })
     }
 
+    /// Returns this metadata with those pins and settings of `other` that are newer.
     fn with_decisions_of(&self, other: &Card) -> Card {
-        fn merge<T: Clone>(all: &mut BTreeMap<String, Decided<T>>, more: &BTreeMap<String, Decided<T>>) {
-            for (key, decided) in more {
-                if all.get(key).is_none_or(|known| known.at_ms < decided.at_ms) {
-                    all.insert(key.clone(), decided.clone());
+        fn take_newer<T: Clone>(
+            target: &mut BTreeMap<String, Decided<T>>,
+            source: &BTreeMap<String, Decided<T>>,
+        ) {
+            for (key, update) in source {
+                if target.get(key).is_none_or(|existing| existing.at_ms < update.at_ms) {
+                    target.insert(key.clone(), update.clone());
                 }
             }
         }
-        let mut both = Card { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
-        merge(&mut both.pins, &other.pins);
-        merge(&mut both.settings, &other.settings);
-        both
+        let mut merged = Card { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
+        take_newer(&mut merged.pins, &other.pins);
+        take_newer(&mut merged.settings, &other.settings);
+        merged
     }
 
-    /// Returns what the store keeps of it after its removal. The keys in a pin may be personal.
+    /// Returns the tombstone that the store keeps after a removal. It has no pins, whose paths may contain personal
+    /// data.
     pub(crate) fn removed(self) -> Card {
         Card { is_removed: true, pins: BTreeMap::new(), settings: BTreeMap::new(), erased_upto: 0, ..self }
     }
@@ -206,11 +230,11 @@ impl Card {
         self.settings.insert(name.to_owned(), Decided { at_ms, value });
     }
 
-    /// Returns the pins that were asked for, in that order. The table has them as soon as its sealer has applied them.
+    /// Returns the requested pins, oldest first. The sealer may not have applied all of them to the table yet.
     pub(crate) fn pins(&self) -> Vec<Pin> {
-        let mut all: Vec<&Decided<Pin>> = self.pins.values().collect();
-        all.sort_by_key(|decided| decided.at_ms);
-        all.into_iter().filter_map(|decided| decided.value.clone()).collect()
+        let mut pins: Vec<&Decided<Pin>> = self.pins.values().collect();
+        pins.sort_by_key(|entry| entry.at_ms);
+        pins.into_iter().filter_map(|entry| entry.value.clone()).collect()
     }
 
     pub(crate) fn pin(&mut self, pin: Pin, now_ms: u64) {
@@ -218,40 +242,41 @@ impl Card {
         self.pins.insert(pin.path(), Decided { at_ms, value: Some(pin) });
     }
 
-    /// Takes back the pins that a table does not have, so that it keeps its own.
-    pub(crate) fn withdraw_pins(&mut self, shape: &Shape, now_ms: u64) {
-        self.withdraw(shape, now_ms, |_, _| true);
+    /// Withdraws the pins that the table's schema does not have, so that the table keeps its current types.
+    pub(crate) fn withdraw_pins(&mut self, schema: &Shape, now_ms: u64) {
+        self.withdraw(schema, now_ms, |_, _| true);
     }
 
-    /// Takes back the pins of version 1 for which a table has another. Their time is not known, and a table is never older
-    /// than the backup of a directory.
-    pub(crate) fn withdraw_undated_pins(&mut self, shape: &Shape, now_ms: u64) {
-        self.withdraw(shape, now_ms, |at_ms, of_table| at_ms < DATED_FROM_MS && of_table.is_some());
+    /// Withdraws the pins from version 1 that conflict with a pin of the table. Their age is unknown, but a table is
+    /// never older than a backup of the directory.
+    pub(crate) fn withdraw_undated_pins(&mut self, schema: &Shape, now_ms: u64) {
+        self.withdraw(schema, now_ms, |at_ms, applied| at_ms < DATED_FROM_MS && applied.is_some());
     }
 
     pub(crate) fn has_undated_pins(&self) -> bool {
-        self.pins.values().any(|decided| decided.at_ms < DATED_FROM_MS)
+        self.pins.values().any(|entry| entry.at_ms < DATED_FROM_MS)
     }
 
-    fn withdraw(&mut self, shape: &Shape, now_ms: u64, goes: fn(u64, Option<&Pin>) -> bool) {
+    fn withdraw(&mut self, schema: &Shape, now_ms: u64, should_withdraw: fn(u64, Option<&Pin>) -> bool) {
         let at_ms = self.next_time(now_ms);
-        for (path, decided) in &mut self.pins {
-            let of_table = shape.pin_at(path);
-            if decided.value.as_ref().is_some_and(|pin| Some(pin) != of_table)
-                && goes(decided.at_ms, of_table)
+        for (path, entry) in &mut self.pins {
+            let applied = schema.pin_at(path);
+            if entry.value.as_ref().is_some_and(|pin| Some(pin) != applied)
+                && should_withdraw(entry.at_ms, applied)
             {
-                *decided = Decided { at_ms, value: of_table.cloned() };
+                *entry = Decided { at_ms, value: applied.cloned() };
             }
         }
     }
 
+    /// Returns a timestamp after all updates so far, even if the clock is behind.
     fn next_time(&self, now_ms: u64) -> u64 {
-        let times = self
-            .pins
-            .values()
-            .map(|pin| pin.at_ms)
-            .chain(self.settings.values().map(|setting| setting.at_ms));
-        times.map(|time| time.saturating_add(1)).fold(now_ms.max(DATED_FROM_MS), u64::max)
+        let pin_times = self.pins.values().map(|pin| pin.at_ms);
+        let setting_times = self.settings.values().map(|setting| setting.at_ms);
+        pin_times
+            .chain(setting_times)
+            .map(|time| time.saturating_add(1))
+            .fold(now_ms.max(DATED_FROM_MS), u64::max)
     }
 }
 
@@ -267,41 +292,44 @@ mod tests {
 
     #[test]
     fn the_later_decision_wins_even_if_its_clock_was_behind() {
-        let (mut backup, pin) = (stored("o"), |kind| Pin::new("zip", kind).unwrap());
+        let mut backup = stored("o");
+        let pin = |kind| Pin::new("zip", kind).unwrap();
         backup.pin(pin("long"), NOW);
         let mut later = backup.clone();
         later.pin(pin("text"), 5);
         backup.set("keep", Some("1d".to_owned()), NOW);
-        let both = backup.meet(Some(&later)).unwrap();
-        assert_eq!((both.pins(), both.setting("keep")), (vec![pin("text")], Some("1d")));
-        assert_eq!(later.meet(Some(&backup)), Some(both));
+        let merged = backup.meet(Some(&later)).unwrap();
+        assert_eq!((merged.pins(), merged.setting("keep")), (vec![pin("text")], Some("1d")));
+        assert_eq!(later.meet(Some(&backup)), Some(merged));
     }
 
     #[test]
-    fn a_stream_that_is_made_again_has_another_folder_and_outlives_every_earlier_card() {
-        let mut all = vec![Card::of_first("o"), stored("o")];
+    fn a_recreated_stream_has_another_folder_and_supersedes_all_earlier_metadata() {
+        let mut history = vec![Card::of_first("o"), stored("o")];
         for _ in 0..EARLIER_MAX + 3 {
-            let gone = all.last().unwrap().clone().removed();
-            assert!(all.iter().all(|card| card.meet(Some(&gone)).is_none()));
-            let next = Card::new("O", gone.made_ms + 1).meet(Some(&gone)).unwrap();
+            let tombstone = history.last().unwrap().clone().removed();
+            assert!(history.iter().all(|metadata| metadata.meet(Some(&tombstone)).is_none()));
+            let next = Card::new("O", tombstone.made_ms + 1).meet(Some(&tombstone)).unwrap();
             assert!(
-                all.iter().all(|card| card.meet(Some(&next)).is_none() && card.folder() != next.folder())
+                history.iter().all(
+                    |metadata| metadata.meet(Some(&next)).is_none() && metadata.folder() != next.folder()
+                )
             );
-            assert_eq!(next.meet(Some(&gone)).as_ref(), Some(&next), "the store is behind");
-            all.push(Card::decode(&next.encode()).unwrap());
+            assert_eq!(next.meet(Some(&tombstone)).as_ref(), Some(&next), "the store is behind");
+            history.push(Card::decode(&next.encode()).unwrap());
         }
     }
 
     #[test]
-    fn a_card_without_a_history_joins_the_stream_that_the_store_has() {
-        let known = stored("o");
-        for card in [Card::of_first("o"), Card::new("o", NOW + 1)] {
-            assert_eq!(card.meet(Some(&known)).as_ref(), Some(&known));
+    fn metadata_without_a_history_joins_the_stream_that_the_store_has() {
+        let existing = stored("o");
+        for metadata in [Card::of_first("o"), Card::new("o", NOW + 1)] {
+            assert_eq!(metadata.meet(Some(&existing)).as_ref(), Some(&existing));
         }
     }
 
     #[test]
-    fn no_card_names_the_folder_of_another_table() {
+    fn metadata_cannot_name_the_folder_of_another_table() {
         for folder in ["other", "", "o/..", "o-1"] {
             assert!(
                 Card::decode(&Card { folder: Some(folder.to_owned()), ..stored("o") }.encode()).is_err(),

@@ -1,5 +1,5 @@
-//! `Cards`: the cards of a namespace in its store. Those of one table are numbered and written once, and the last one
-//! counts. So a late request of an overtaken daemon replaces none.
+//! `MetadataStore`: the stream metadata of a namespace in the store. Each update is a new, numbered, immutable object,
+//! and the highest number is current. So a delayed request of a fenced server cannot overwrite anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,46 +8,53 @@ use chunk_store::{Created, Store};
 use crate::error::Error;
 use crate::site::card::{Card, Flaw};
 use crate::site::name::{stem_of, table_in, table_of};
+use crate::site::own_files::TABLE_FILES;
 
-/// The folder of the cards. No namespace has this name.
+/// The store's folder for stream metadata. No namespace can have this name.
 const CARDS: &str = "_streams";
 const CARD_BYTES_MAX: u64 = 16 << 20;
 
-/// Its methods wait for the store.
+/// Reads and writes the stream metadata of one namespace. All methods block on the store.
 #[derive(Clone, Debug)]
 pub(crate) struct Cards {
     pub(crate) store: Store,
     pub(crate) namespace: String,
 }
 
-/// What the store says about a table.
+/// The metadata that the store has for a table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stored {
-    /// The number of the last card, or 0.
+    /// The highest version number, or 0.
     number: u64,
-    /// The last card that can be read.
+    /// The newest readable version.
     pub(crate) card: Option<Card>,
-    /// Whether that is not the last one.
+    /// Whether a newer version exists, but is damaged.
     pub(crate) is_damaged: bool,
 }
 
-/// Returns the folders of all tables below the store of a daemon, in all its namespaces. It waits for the store.
+/// Returns the folders of all tables in all namespaces of a store. Blocks on the store.
 ///
 /// # Errors
-/// Those of the store.
+/// Store errors.
 pub fn folders_of_tables(store: &Store) -> Result<Vec<String>, Error> {
-    let mut all = Vec::new();
+    let mut paths = Vec::new();
     for namespace in store.place().folders(CARDS)? {
-        let cards = Cards { store: store.clone(), namespace };
-        all.extend(cards.folders()?.into_values().map(|folder| format!("{}/{folder}", cards.namespace)));
+        let metadata_store = Cards { store: store.clone(), namespace: namespace.clone() };
+        paths.extend(metadata_store.folders()?.into_values().map(|folder| format!("{namespace}/{folder}")));
     }
-    Ok(all)
+    Ok(paths)
 }
 
 impl Cards {
-    /// Returns the store in a folder of the namespace.
+    /// Returns the part of the store below a folder of the namespace.
     pub(crate) fn store_in(&self, folder: &str) -> Store {
         self.store.below(&format!("{}/{folder}", self.namespace))
+    }
+
+    /// Deletes the files of a table's folder, except those that Loghold did not create.
+    pub(crate) fn delete_table_files(&self, folder: &str) -> Result<(), Error> {
+        self.store_in(folder).place().remove_own("", TABLE_FILES)?;
+        Ok(())
     }
 
     pub(crate) fn read(&self, table: &str) -> Result<Stored, Error> {
@@ -56,10 +63,12 @@ impl Cards {
         for number in names.iter().rev().filter_map(|name| name.strip_suffix(".json")?.parse::<u64>().ok()) {
             let name = self.name_of(table, number);
             stored.number = stored.number.max(number);
-            let gone = || Error::Later(format!("{name} was replaced while it was read"));
-            match Card::decode(&self.store.place().get(&name, CARD_BYTES_MAX)?.ok_or_else(gone)?) {
-                Ok(card) if table_of(&card.name) == table => {
-                    return Ok(Stored { card: Some(card), ..stored });
+            let Some(bytes) = self.store.place().get(&name, CARD_BYTES_MAX)? else {
+                return Err(Error::Later(format!("{name} was replaced while it was read")));
+            };
+            match Card::decode(&bytes) {
+                Ok(metadata) if table_of(&metadata.name) == table => {
+                    return Ok(Stored { card: Some(metadata), ..stored });
                 }
                 Ok(_) | Err(Flaw::Damaged(_)) => stored.is_damaged = true,
                 Err(Flaw::Later(version)) => {
@@ -72,74 +81,97 @@ impl Cards {
         Ok(stored)
     }
 
-    /// Writes the card after one that was read. `None` if another was first.
-    pub(crate) fn write(&self, card: &Card, after: &Stored) -> Result<Option<Stored>, Error> {
-        let (table, number, place) = (table_of(&card.name), after.number + 1, self.store.place());
-        let (name, bytes) = (self.name_of(&table, number), card.encode());
-        // The first writer may be this one, if its answer was lost.
-        if place.put_new(&name, bytes.clone().into())? == Created::Before
-            && place.get(&name, CARD_BYTES_MAX)?.is_none_or(|first| first != bytes)
+    /// Writes the version after `previous`, as a compare-and-swap. Returns `None` if another writer was first.
+    pub(crate) fn write(&self, metadata: &Card, previous: &Stored) -> Result<Option<Stored>, Error> {
+        let table = table_of(&metadata.name);
+        let number = previous.number + 1;
+        let objects = self.store.place();
+        let name = self.name_of(&table, number);
+        let bytes = metadata.encode();
+        // An existing object with the same bytes is from an earlier attempt whose response was lost.
+        if objects.put_new(&name, bytes.clone().into())? == Created::Before
+            && objects.get(&name, CARD_BYTES_MAX)?.is_none_or(|existing| existing != bytes)
         {
             return Ok(None);
         }
-        // The card before stays, in case this one is damaged. But nothing stays of a stream that was removed.
-        for old in (1..number).rev().take(2).skip(usize::from(!card.is_removed)) {
-            let _does_no_harm = place.remove(&self.name_of(&table, old));
+        // The previous version stays as a fallback against damage, unless the stream was removed.
+        let versions_kept = usize::from(!metadata.is_removed);
+        for old in (1..number).rev().take(2).skip(versions_kept) {
+            let _best_effort = objects.remove(&self.name_of(&table, old));
         }
-        Ok(Some(Stored { number, card: Some(card.clone()), is_damaged: false }))
+        Ok(Some(Stored { number, card: Some(metadata.clone()), is_damaged: false }))
     }
 
-    /// Like [`Cards::read`], and a table whose cards are lost gets one without decisions. So does one of an earlier program.
+    /// Like [`MetadataStore::read`], but reconstructs the metadata from the table's folder if it is lost, or if an
+    /// older version of Loghold created the table. Reconstructed metadata has no pins and no settings.
     pub(crate) fn read_any(&self, table: &str) -> Result<Stored, Error> {
-        let stored = self.read(table)?;
-        if stored.card.is_some() {
-            return Ok(stored);
+        let mut stored = self.read(table)?;
+        if stored.card.is_none() {
+            stored.card = self.card_of_folder(table, table)?;
         }
-        let card = self
-            .card_of_folder(table, table)?
-            .map_or_else(|| self.card_of_later_folder(table), |card| Ok(Some(card)))?;
-        Ok(Stored { card, ..stored })
+        if stored.card.is_none() {
+            stored.card = self.card_of_later_folder(table)?;
+        }
+        Ok(stored)
     }
 
-    /// Finds the folder of a stream that was made again, without its cards.
+    /// Reconstructs the metadata of a recreated stream by searching for its folder, whose name ends in the stream's id.
     pub(crate) fn card_of_later_folder(&self, table: &str) -> Result<Option<Card>, Error> {
-        let folders = self.store.place().folders(&self.namespace)?;
-        let mut later = folders.iter().filter(|folder| *folder != table && stem_of(folder) == stem_of(table));
-        later.find_map(|folder| self.card_of_folder(table, folder).transpose()).transpose()
+        for folder in self.store.place().folders(&self.namespace)? {
+            if folder != table
+                && stem_of(&folder) == stem_of(table)
+                && let Some(metadata) = self.card_of_folder(table, &folder)?
+            {
+                return Ok(Some(metadata));
+            }
+        }
+        Ok(None)
     }
 
     fn card_of_folder(&self, table: &str, folder: &str) -> Result<Option<Card>, Error> {
-        let name = self.store_in(folder).dataset()?;
-        Ok(name.filter(|name| table_of(name) == table).and_then(|name| Card::of_folder(&name, folder)))
+        match self.store_in(folder).dataset()? {
+            Some(name) if table_of(&name) == table => Ok(Card::of_folder(&name, folder)),
+            _ => Ok(None),
+        }
     }
 
-    /// Returns the names of all tables that have a card or a folder. Their streams may be removed.
+    /// Returns the names of all tables that have metadata or a folder, including those of removed streams.
     pub(crate) fn tables(&self) -> Result<BTreeSet<String>, Error> {
         let folders = self.store.place().folders(&self.namespace)?;
-        Ok(folders
-            .iter()
-            .filter_map(|folder| table_in(folder))
-            .map(str::to_owned)
-            .chain(self.with_cards()?)
-            .collect())
+        let mut tables: BTreeSet<String> =
+            folders.iter().filter_map(|folder| table_in(folder)).map(str::to_owned).collect();
+        tables.extend(self.with_cards()?);
+        Ok(tables)
     }
 
-    /// Returns the tables that have a folder, each with that folder. The cards are read only where the names leave a doubt.
+    /// Returns the folder of each table that has one. Reads metadata only where the folder names are ambiguous.
     pub(crate) fn folders(&self) -> Result<BTreeMap<String, String>, Error> {
-        let (all, mut found, mut doubted) =
-            (self.store.place().folders(&self.namespace)?, BTreeMap::new(), BTreeSet::new());
-        for folder in &all {
-            if table_in(folder).is_none_or(|table| found.insert(table.to_owned(), folder.clone()).is_some()) {
-                doubted.insert(stem_of(folder));
+        let folders = self.store.place().folders(&self.namespace)?;
+        let mut by_table = BTreeMap::new();
+        let mut ambiguous_stems = BTreeSet::new();
+        for folder in &folders {
+            // A folder name is ambiguous if it truncates the table name, or if the table has several folders.
+            let is_ambiguous = match table_in(folder) {
+                Some(table) => by_table.insert(table.to_owned(), folder.clone()).is_some(),
+                None => true,
+            };
+            if is_ambiguous {
+                ambiguous_stems.insert(stem_of(folder));
             }
         }
-        let with_cards = if doubted.is_empty() { Vec::new() } else { self.with_cards()? };
-        for table in with_cards.into_iter().filter(|table| doubted.contains(stem_of(table))) {
-            let folder = self.read(&table)?.card.filter(|card| !card.is_removed).map(|card| card.folder());
-            found.remove(&table);
-            found.extend(folder.filter(|folder| all.contains(folder)).map(|folder| (table, folder)));
+        if ambiguous_stems.is_empty() {
+            return Ok(by_table);
         }
-        Ok(found)
+        for table in self.with_cards()?.into_iter().filter(|table| ambiguous_stems.contains(stem_of(table))) {
+            by_table.remove(&table);
+            if let Some(metadata) = self.read(&table)?.card
+                && !metadata.is_removed
+                && folders.contains(&metadata.folder())
+            {
+                by_table.insert(table, metadata.folder());
+            }
+        }
+        Ok(by_table)
     }
 
     fn with_cards(&self) -> Result<Vec<String>, Error> {

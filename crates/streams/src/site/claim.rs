@@ -1,5 +1,8 @@
-//! Claims: which daemon writes the tables of a namespace. They are numbered objects that are written once, and the
-//! last one counts. Each start writes the next one, so that of two copies of a directory only one goes on.
+//! Ownership and fencing: which server may write to a namespace.
+//!
+//! A *claim* is a numbered, immutable object in the store, created with a conditional write. The highest number owns
+//! the namespace, and acts as the fencing token. Every start writes the next claim, so of two copies of a directory
+//! only one can continue.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -12,166 +15,190 @@ use crate::site::dir::StreamsDir;
 use crate::site::identity::{Claimed, Identity};
 use crate::site::name::random_id;
 
-/// The folder of the claims. No namespace has this name.
+/// The store's folder for claims. No namespace can have this name.
 const CLAIMS: &str = "_claims";
 const CLAIM_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
-    /// A random number that no other claim has.
+    /// A random id that is unique to this claim.
     pub(crate) owner: String,
-    /// For people: where the owner's directory was.
+    /// The owner's directory and machine, for messages.
     pub(crate) place: String,
     /// `None` if the owner keeps no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) journal: Option<Promise>,
+    /// The owner's endpoints. The name of this field is a stored key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) door: Option<Door>,
 }
 
-/// What a successor may take for granted about an owner's journal.
+/// What a successor may assume about an owner's journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Promise {
     pub(crate) ack: Ack,
-    /// Whether nothing is lost if this claim has put no list: it has brought no records, and acknowledges none before that.
+    /// Whether a successor loses nothing if this claim has written no checkpoint: the owner started without
+    /// unreplicated records, and acknowledges none before its first checkpoint.
     pub(crate) is_covered: bool,
 }
 
-/// Where a change is when its answer is given.
+/// Where a change must be durable before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ack {
-    /// On the daemon's disk.
+    /// On the server's disk.
     Disk,
-    /// In the journal in the bucket too.
+    /// On the disk, and in the journal in the bucket.
     Bucket,
 }
 
-/// How other daemons reach an owner. Each address has a host and a port.
+/// How other servers reach an owner. Each address is a host and a port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Door {
-    /// The address for producers and operators.
+    /// The address of the HTTP API port.
     pub http: Option<String>,
-    /// The address for engines.
+    /// The address of the S3 port, which serves S3 and the Iceberg catalog.
     pub engines: Option<String>,
-    /// The address for Kafka's clients.
+    /// The address of the Kafka listener.
     pub kafka: Option<String>,
-    /// The certificate with which it began, as hexadecimal digits, if it serves TLS.
+    /// The TLS certificate that the owner started with, in hexadecimal. `None` without TLS.
     pub certificate: Option<String>,
-    /// Whether it asks for a token.
+    /// Whether the owner requires a token.
     pub has_tokens: bool,
-    /// Whether it asks engines for a key.
+    /// Whether the owner requires an access key on the S3 port.
     pub has_keys: bool,
-    /// The options that its successor should have too, as people type them.
+    /// The command-line options that a successor should have too.
     pub options: Vec<String>,
 }
 
-/// The daemon that has the last claim of a namespace.
+/// The server that has the latest claim on a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// No other claim has it. The owner shows it to other daemons, so that they do not take a stranger at its address for it.
+    /// The unique id of the claim. The owner presents it to other servers, so that they do not mistake another process
+    /// at the same address for the owner.
     pub id: String,
-    /// Its directory and its machine, for people.
+    /// The owner's directory and machine, for messages.
     pub place: String,
-    /// `None` for an earlier program.
+    /// `None` for an older version of Loghold.
     pub door: Option<Door>,
     pub(crate) number: u64,
     pub(crate) promise: Option<Promise>,
 }
 
 impl Owner {
-    /// Returns the owner of a namespace, if it has had one.
+    /// Returns the current owner of a namespace, or `None` if it was never claimed.
     pub(crate) fn of(store: &Store, namespace: &str) -> Result<Option<Owner>, Error> {
         Owner::at(store, namespace, last_number(store, namespace)?)
     }
 
-    /// Returns the present owner, if that is another one.
+    /// Returns the current owner if there are later claims than this one.
     pub(crate) fn successor(&self, store: &Store, namespace: &str) -> Result<Option<Owner>, Error> {
-        let mut last: Option<Owner> = None;
-        while let Some(next) = Owner::at(store, namespace, last.as_ref().unwrap_or(self).number + 1)? {
-            last = Some(next);
+        let mut latest: Option<Owner> = None;
+        while let Some(next) = Owner::at(store, namespace, latest.as_ref().unwrap_or(self).number + 1)? {
+            latest = Some(next);
         }
-        Ok(last)
+        Ok(latest)
     }
 
     fn at(store: &Store, namespace: &str, number: u64) -> Result<Option<Owner>, Error> {
-        let owner = |Claim { owner, place, journal, door }| Owner {
-            id: owner,
-            place,
-            door,
+        let Some(claim) = read(store, namespace, number)? else { return Ok(None) };
+        Ok(Some(Owner {
+            id: claim.owner,
+            place: claim.place,
+            door: claim.door,
             number,
-            promise: journal,
-        };
-        Ok(read(store, namespace, number)?.map(owner))
+            promise: claim.journal,
+        }))
     }
 }
 
-/// What to do about a namespace that another daemon has.
+/// What to do if another server owns the namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfClaimed {
-    /// The daemon does not start.
+    /// Fail to start.
     Refuse,
-    /// The daemon takes it, and continues its tables with its own logs.
+    /// Fence the owner, and continue its tables with this server's logs.
     TakeOver,
 }
 
-/// This process's hold on a namespace. Its methods wait for the store, unless they say otherwise.
+/// This process's ownership of a namespace. Its methods block on the store, unless they say otherwise.
 #[derive(Debug)]
 pub(crate) struct Tenure {
     store: Store,
     dir: Arc<StreamsDir>,
-    /// What this process's claim says, without its random number.
+    /// The contents of this process's claim, except for the id.
     claim: Claim,
-    /// The claim that this one follows, and the identity of the directory. Locked while the claim is written.
-    before: Mutex<(Claimed, Identity)>,
+    /// Locked while the claim is written.
+    before: Mutex<ClaimState>,
     namespace: String,
-    /// The number of this process's claim and its random number, once it is written.
-    own: OnceLock<(u64, String)>,
-    /// Says who has the namespace, once that is another daemon.
+    /// Set once this process's claim is written.
+    own: OnceLock<WrittenClaim>,
+    /// Set once this process is fenced or has given up ownership, with the error message.
     lost_to: OnceLock<String>,
 }
 
+#[derive(Clone, Debug)]
+struct ClaimState {
+    /// The latest known claim. A new claim gets the next number.
+    latest: Claimed,
+    /// The contents of the directory's identity file.
+    identity: Identity,
+}
+
+#[derive(Debug)]
+struct WrittenClaim {
+    number: u64,
+    id: String,
+}
+
 impl Tenure {
-    /// Nothing is written yet.
+    /// Prepares the claim that follows `previous`. Writes nothing yet.
     pub(crate) fn after(
-        before: Claimed,
-        (dir, identity): (Arc<StreamsDir>, Identity),
+        previous: Claimed,
+        dir: Arc<StreamsDir>,
+        identity: Identity,
         store: &Store,
         claim: Claim,
     ) -> Tenure {
-        let (namespace, (own, lost_to)) = (before.namespace.clone(), Default::default());
         Tenure {
             store: store.clone(),
             dir,
             claim,
-            before: Mutex::new((before, identity)),
-            namespace,
-            own,
-            lost_to,
+            namespace: previous.namespace.clone(),
+            before: Mutex::new(ClaimState { latest: previous, identity }),
+            own: OnceLock::new(),
+            lost_to: OnceLock::new(),
         }
     }
 
-    /// Asks the store whether the namespace is still this daemon's. Everything that writes or removes a table does
-    /// so first.
+    /// The fencing check: fails if the store has a later claim. Writes this process's claim first if necessary. Every
+    /// operation that writes or deletes a table must call this first.
     pub(crate) fn expect_own(&self) -> Result<(), Error> {
         self.expect_own_at(&self.store)
     }
 
-    /// Like [`Tenure::expect_own`], with another client of the store.
+    /// Like [`Ownership::ensure_owner`], but checks through another client of the store.
     pub(crate) fn expect_own_at(&self, store: &Store) -> Result<(), Error> {
-        read(store, &self.namespace, self.number()? + 1)?.map_or(Ok(()), |other| Err(self.lose(&other)))
+        let next_number = self.number()? + 1;
+        match read(store, &self.namespace, next_number)? {
+            Some(successor) => Err(self.lose(&successor)),
+            None => Ok(()),
+        }
     }
 
     /// Returns the number of this process's claim, and writes the claim if necessary.
     pub(crate) fn number(&self) -> Result<u64, Error> {
         self.expect_not_lost()?;
-        self.own.get().map_or_else(|| self.claim(), |(number, _)| Ok(*number))
+        match self.own.get() {
+            Some(written) => Ok(written.number),
+            None => self.claim(),
+        }
     }
 
-    /// Returns the random number of this process's claim, once that is written. It waits for nothing.
+    /// Returns the id of this process's claim, once the claim is written. Does not block.
     pub(crate) fn id(&self) -> Option<&str> {
-        self.own.get().map(|(_, id)| id.as_str())
+        self.own.get().map(|written| written.id.as_str())
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -182,72 +209,78 @@ impl Tenure {
         &self.namespace
     }
 
-    /// Like [`Tenure::expect_own`], for a change that makes room. If a full disk keeps the claim from being written, it is
-    /// enough that nobody else has written it.
+    /// A weaker fencing check for changes that free disk space. If the claim cannot be written, as on a full disk, it
+    /// is enough that no other server has written the next claim.
     pub(crate) fn expect_unchallenged(&self) -> Result<(), Error> {
-        match self.expect_own() {
-            Err(error) if self.own.get().is_none() && !matches!(error, Error::Claimed(_)) => {
-                let (before, identity) = locked(&self.before).clone();
-                let next = read(&self.store, &self.namespace, before.number + 1)?;
-                let other = next.filter(|next| Some(&next.owner) != identity.claiming.as_ref());
-                other.map_or(Ok(()), |other| Err(self.lose(&other)))
-            }
-            asked => asked,
+        let Err(error) = self.expect_own() else { return Ok(()) };
+        if self.own.get().is_some() || matches!(error, Error::Claimed(_)) {
+            return Err(error);
         }
+        let ClaimState { latest, identity } = locked(&self.before).clone();
+        if let Some(next) = read(&self.store, &self.namespace, latest.number + 1)?
+            && Some(&next.owner) != identity.claiming.as_ref()
+        {
+            return Err(self.lose(&next));
+        }
+        Ok(())
     }
 
-    /// Like [`Tenure::expect_own`], by the last answer. It waits for nothing.
+    /// Fails if an earlier fencing check has failed. Does not block.
     pub(crate) fn expect_not_lost(&self) -> Result<(), Error> {
-        self.lost_to.get().map_or(Ok(()), |taken| Err(Error::Claimed(taken.clone())))
+        match self.lost_to.get() {
+            Some(reason) => Err(Error::Claimed(reason.clone())),
+            None => Ok(()),
+        }
     }
 
+    /// Writes the next claim, and returns its number. Fails with [`Error::NotOwner`] if another server was first.
     fn claim(&self) -> Result<u64, Error> {
-        let mut known = locked(&self.before);
-        let (before, identity) = &mut *known;
+        let mut state = locked(&self.before);
         while self.own.get().is_none() {
-            let random = || random_id() + &random_id();
-            let own =
-                Claim { owner: identity.claiming.get_or_insert_with(random).clone(), ..self.claim.clone() };
-            // After a crash or a lost answer, the directory knows its claim by this.
-            self.dir.save_identity(identity)?;
-            let number = before.number + 1;
-            let bytes = serde_json::to_vec(&own).unwrap_or_default();
+            let id = state.identity.claiming.get_or_insert_with(|| random_id() + &random_id()).clone();
+            let claim = Claim { owner: id, ..self.claim.clone() };
+            // Save the id first, so that the directory recognizes its claim after a crash or a lost response.
+            self.dir.save_identity(&state.identity)?;
+            let number = state.latest.number + 1;
+            let bytes = serde_json::to_vec(&claim).unwrap_or_default();
             self.store.place().put_new(&name(&self.namespace, number), bytes.into())?;
-            let stored = match read(&self.store, &self.namespace, number)? {
-                Some(stored) if stored.owner == own.owner => stored,
-                Some(other) => return Err(self.lose(&other)),
-                None => {
-                    return Err(Error::Later(
-                        "another daemon claims the namespace at the same time".to_owned(),
-                    ));
-                }
+            let Some(stored) = read(&self.store, &self.namespace, number)? else {
+                return Err(Error::Later("another daemon claims the namespace at the same time".to_owned()));
             };
-            let written =
-                Identity { claim: Some(Claimed { number, ..before.clone() }), ..Identity::default() };
-            self.dir.save_identity(&written)?;
-            (before.number, *identity) = (number, written);
-            // An earlier process of this directory may have written it, with other promises than this one keeps.
-            if stored == own {
-                self.own.get_or_init(|| (number, own.owner));
+            if stored.owner != claim.owner {
+                return Err(self.lose(&stored));
+            }
+            let identity =
+                Identity { claim: Some(Claimed { number, ..state.latest.clone() }), ..Identity::default() };
+            self.dir.save_identity(&identity)?;
+            state.latest.number = number;
+            state.identity = identity;
+            // An earlier process may have written this claim with other guarantees or endpoints. Then write another.
+            if stored == claim {
+                self.own.get_or_init(|| WrittenClaim { number, id: claim.owner });
             }
         }
-        Ok(before.number)
+        Ok(state.latest.number)
     }
 
-    fn lose(&self, to: &Claim) -> Error {
-        let who =
-            if to.place == self.claim.place { "a later state of the directory" } else { "the daemon of" };
-        self.give_up(belongs_to(&self.namespace, &self.store, (who, &to.place)))
+    /// Records that `successor` has fenced this process, and returns the error to report.
+    fn lose(&self, successor: &Claim) -> Error {
+        let owner = if successor.place == self.claim.place {
+            "a later state of the directory"
+        } else {
+            "the daemon of"
+        };
+        self.give_up(belongs_to(&self.namespace, &self.store, owner, &successor.place))
     }
 
-    /// Lets this process change nothing any more.
-    pub(crate) fn give_up(&self, why: String) -> Error {
-        Error::Claimed(self.lost_to.get_or_init(|| why).clone())
+    /// Fences this process, so that all further changes fail. The first reason stays.
+    pub(crate) fn give_up(&self, reason: String) -> Error {
+        Error::Claimed(self.lost_to.get_or_init(|| reason).clone())
     }
 }
 
-pub(crate) fn belongs_to(namespace: &str, store: &Store, (who, place): (&str, &str)) -> String {
-    format!("the namespace {namespace} of {} belongs to {who} {place}", store.url())
+pub(crate) fn belongs_to(namespace: &str, store: &Store, owner: &str, location: &str) -> String {
+    format!("the namespace {namespace} of {} belongs to {owner} {location}", store.url())
 }
 
 /// Returns the number of the last claim of a namespace, or 0.
@@ -264,10 +297,9 @@ pub(crate) fn namespaces(store: &Store) -> Result<Vec<String>, Error> {
 pub(crate) fn read(store: &Store, namespace: &str, number: u64) -> Result<Option<Claim>, Error> {
     let name = name(namespace, number);
     let Some(bytes) = store.place().get(&name, CLAIM_BYTES_MAX)? else { return Ok(None) };
-    Ok(Some(
-        serde_json::from_slice(&bytes)
-            .map_err(|error| sealer::Error::damaged(name, format!("no claim: {error}")))?,
-    ))
+    let claim = serde_json::from_slice(&bytes)
+        .map_err(|error| sealer::Error::damaged(name, format!("no claim: {error}")))?;
+    Ok(Some(claim))
 }
 
 fn name(namespace: &str, number: u64) -> String {

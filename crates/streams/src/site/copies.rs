@@ -1,4 +1,4 @@
-//! `Copies`: the way to a daemon's copies of the files of its tables, such as those in its cache.
+//! `TableCache`: lets erasures and removals evict table files from the server's caches.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -8,23 +8,23 @@ use host::locked;
 
 use crate::error::Error;
 
-/// The copies that a daemon has of a table's files.
+/// The server's cached copies of table files.
 pub trait TableCopies: fmt::Debug + Send + Sync {
-    /// Removes those of the objects in a folder of the store. Files that a query has got within `age_max` may stay if
-    /// the store does not have them. It may block the thread.
+    /// Evicts the objects below a folder of the store. Files that are not in the store may stay if a query has obtained
+    /// them within `age_max`. May block.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Disk errors.
     fn forget(&self, folder: &str, age_max: Duration) -> std::io::Result<()>;
 
-    /// Closes the files of the store that stay open between queries. A deleted file takes space while it is open.
+    /// Closes the store files that are kept open between queries. A deleted file uses disk space while it is open.
     fn close_files(&self) {}
 }
 
 #[derive(Debug)]
 pub(crate) struct Copies {
     namespace: String,
-    /// `None` while the daemon starts.
+    /// `None` during startup, until the cache is open.
     known: Mutex<Option<Arc<dyn TableCopies>>>,
 }
 
@@ -33,20 +33,19 @@ impl Copies {
         Copies { namespace: namespace.to_owned(), known: Mutex::default() }
     }
 
-    pub(crate) fn set(&self, copies: Arc<dyn TableCopies>) {
-        *locked(&self.known) = Some(copies);
+    pub(crate) fn set(&self, cache: Arc<dyn TableCopies>) {
+        *locked(&self.known) = Some(cache);
     }
 
     pub(crate) fn close_files(&self) {
-        if let Some(known) = &*locked(&self.known) {
-            known.close_files();
+        if let Some(cache) = &*locked(&self.known) {
+            cache.close_files();
         }
     }
 
     pub(crate) fn forget(&self, folder: &str, age_max: Duration) -> Result<(), Error> {
-        let known = locked(&self.known)
-            .clone()
-            .ok_or_else(|| Error::Later("the cache is not open yet".to_owned()))?;
-        Ok(known.forget(&format!("{}/{folder}", self.namespace), age_max)?)
+        let cache = locked(&self.known).clone();
+        let Some(cache) = cache else { return Err(Error::Later("the cache is not open yet".to_owned())) };
+        Ok(cache.forget(&format!("{}/{folder}", self.namespace), age_max)?)
     }
 }

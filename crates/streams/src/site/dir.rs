@@ -1,4 +1,4 @@
-//! `StreamsDir`: the directory of a daemon's named streams. `docs/formats/streams.md` has its layout.
+//! `StreamsDir`: the data directory, which contains the named streams. `docs/formats/streams.md` specifies its layout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,8 @@ use crate::site::own_files::{LOG_FILES, STREAM_FILES, foreign_in_stream};
 pub(super) const STREAMS: &str = "streams";
 pub(super) const REMOVED: &str = "removed";
 pub(super) const SET_ASIDE: &str = "set-aside";
-/// It has the streams whose places those of the journal have taken, until their records are carried over.
+/// Holds diverged logs: local streams that a restore from the journal has replaced, until their records are carried
+/// over.
 pub(super) const STRAYS: &str = "strays";
 pub(super) const CARD: &str = "stream.json";
 pub(super) const ERASURES: &str = "erasures.json";
@@ -32,19 +33,20 @@ pub(super) const OFFSETS: &str = "offsets";
 pub(super) const LOG: &str = "log";
 pub(super) const NEXT_LOG: &str = "log.next";
 
-/// It is in a log until the store has noted that this log continues the table. It has the erasures under the log's numbers.
+/// Marks a log until the store has recorded that this log continues the table. The file contains the pending erasures,
+/// with this log's record ids.
 const JOINING: &str = "joining.json";
 
-/// The names of the files that stand for heavy work begin with this.
+/// The prefix of the marker files that exist while a heavy job runs. `CrashLoopGuard` finds them after a crash.
 const WORK: &str = "working.";
 
-/// A longer file is none of ours.
+/// A sanity limit for reads: Loghold writes no larger small file.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns a directory of a simulated disk as a disk of its own.
+/// Opens a subdirectory of a simulated disk as a separate disk.
 pub(crate) type Folders = Arc<dyn Fn(&Path) -> Disk + Send + Sync>;
 
-/// The unfinished erasures of a stream. Only the first form has room for a checksum.
+/// The stored list of a stream's unfinished erasures. Only the `Keyed` form can have a checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Erasures<T> {
@@ -52,33 +54,66 @@ enum Erasures<T> {
     Bare(T),
 }
 
+/// The part of the data directory that a change affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeScope<'a> {
+    /// The files at the root of the directory, which hold the state of consumer groups.
+    Root,
+    /// The folder of the stream with this table.
+    Table(&'a str),
+}
+
+/// The parts of the data directory whose small files have to be replicated again.
+#[derive(Debug, Default)]
+pub(crate) struct DirtySet {
+    pub(crate) root: bool,
+    pub(crate) tables: BTreeSet<String>,
+}
+
+impl DirtySet {
+    pub(crate) fn insert(&mut self, scope: ChangeScope<'_>) {
+        match scope {
+            ChangeScope::Root => self.root = true,
+            ChangeScope::Table(table) => {
+                self.tables.insert(table.to_owned());
+            }
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: DirtySet) {
+        self.root |= other.root;
+        self.tables.extend(other.tables);
+    }
+}
+
 pub(crate) struct StreamsDir {
     disk: Disk,
     simulated: Option<Folders>,
     is_real: bool,
-    /// The tables whose small files have changed since the journal has asked. The empty name stands for the top of the
-    /// directory. `None` without a journal.
-    touched: Mutex<Option<BTreeSet<String>>>,
-    /// `None` for a directory that is only read.
+    /// What has changed since the journal's last round. `None` without a journal.
+    touched: Mutex<Option<DirtySet>>,
+    /// `None` if the directory is opened read-only.
     _lock: Option<DirLock>,
 }
 
-/// Why a stream has no card.
+/// Why the metadata of a local stream cannot be loaded.
 #[derive(Clone, Debug)]
 pub(crate) struct NoCard {
     pub(crate) why: String,
-    /// Whether the card of the store may take its place.
+    /// Whether the file is missing or damaged, so that the store's copy may replace it.
     pub(crate) is_lost: bool,
 }
 
 impl StreamsDir {
-    /// Opens a directory, which no other process can have meanwhile. It is made if necessary.
+    /// Opens a directory and locks it exclusively. Creates the directory if necessary.
     pub(crate) fn open(dir: &Path) -> Result<StreamsDir, Error> {
         let dir = StreamsDir { is_real: true, ..StreamsDir::open_on(Disk::open(dir)?, None)? };
         for folder in [STREAMS, REMOVED, SET_ASIDE, MEMBERS] {
             dir.make_private(Path::new(folder));
         }
-        dir.folders(STREAMS)?.iter().for_each(|table| dir.make_log_private(table));
+        for table in dir.folders(STREAMS)? {
+            dir.make_log_private(&table);
+        }
         Ok(dir)
     }
 
@@ -89,11 +124,12 @@ impl StreamsDir {
                 Error::Claimed(format!("{} is served already: {held}", disk.root().display()))
             }
         })?;
-        [STREAMS, REMOVED].into_iter().try_for_each(|name| disk.create_dir_all(Path::new(name)))?;
+        disk.create_dir_all(Path::new(STREAMS))?;
+        disk.create_dir_all(Path::new(REMOVED))?;
         Ok(StreamsDir { disk, simulated, is_real: false, touched: Mutex::default(), _lock: Some(lock) })
     }
 
-    /// Keeps the other users of the machine out of a folder, if it is on a real disk.
+    /// Denies other users of the machine access to a folder. Does nothing on a simulated disk.
     fn make_private(&self, folder: &Path) {
         let path = self.root().join(folder);
         if self.is_real
@@ -105,12 +141,12 @@ impl StreamsDir {
     }
 
     fn make_log_private(&self, table: &str) {
-        for name in ["", LOG, NEXT_LOG] {
-            self.make_private(&of_stream(table, name));
-        }
+        self.make_private(&stream_folder(table));
+        self.make_private(&of_stream(table, LOG));
+        self.make_private(&of_stream(table, NEXT_LOG));
     }
 
-    /// Opens a directory that a daemon may have, in order to read it.
+    /// Opens a directory read-only and without the lock, so a server may be running in it.
     pub(crate) fn open_to_read(dir: &Path) -> Result<StreamsDir, Error> {
         Ok(StreamsDir {
             disk: Disk::open_existing(dir)?,
@@ -121,12 +157,12 @@ impl StreamsDir {
         })
     }
 
-    /// Fails if the directory was moved, or its disk is not mounted any more. Logs are opened by their paths.
+    /// Fails if the directory was moved or its disk was unmounted. This matters because logs are opened by path.
     pub(crate) fn expect_in_place(&self) -> Result<(), Error> {
-        let gone = || {
-            Error::Disk(format!("{} is not the directory any more that was opened", self.root().display()))
-        };
-        self.disk.is_in_place().unwrap_or(false).then_some(()).ok_or_else(gone)
+        if self.disk.is_in_place().unwrap_or(false) {
+            return Ok(());
+        }
+        Err(Error::Disk(format!("{} is not the directory any more that was opened", self.root().display())))
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -145,24 +181,24 @@ impl StreamsDir {
         locked(&self.touched).get_or_insert_default();
     }
 
-    /// Tells the journal that small files of a table have changed.
-    pub(crate) fn touch(&self, table: &str) {
-        if let Some(touched) = &mut *locked(&self.touched) {
-            touched.insert(table.to_owned());
+    /// Tells the journal that small files have changed.
+    pub(crate) fn touch(&self, scope: ChangeScope<'_>) {
+        if let Some(dirty) = &mut *locked(&self.touched) {
+            dirty.insert(scope);
         }
     }
 
-    pub(crate) fn take_touched(&self) -> BTreeSet<String> {
+    pub(crate) fn take_touched(&self) -> DirtySet {
         locked(&self.touched).as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// A write that fails may have changed its file too.
-    pub(super) fn touching(&self, table: &str, written: io::Result<()>) -> Result<(), Error> {
-        self.touch(table);
-        Ok(written?)
+    /// Marks `scope` as dirty, and returns the result of a write. Even a failed write may have changed the file.
+    pub(super) fn touching(&self, scope: ChangeScope<'_>, result: io::Result<()>) -> Result<(), Error> {
+        self.touch(scope);
+        Ok(result?)
     }
 
-    /// Returns the names of the folders of streams, with or without a card.
+    /// Returns the names of all stream folders, with or without metadata.
     pub(crate) fn tables(&self) -> Result<Vec<String>, Error> {
         self.folders(STREAMS)
     }
@@ -171,47 +207,59 @@ impl StreamsDir {
         Ok(self.disk.publish_file(Path::new(IDENTITY), &json(identity)?)?)
     }
 
-    /// Returns the name of each table with the card of its stream, or why that cannot be read.
+    /// Returns the metadata of each stream by table, or the reason why it cannot be read.
     pub(crate) fn streams(&self) -> Result<BTreeMap<String, Result<Card, NoCard>>, Error> {
-        let with_card = |table: String| {
-            let card = self.card(&table).transpose().or_else(|| self.loss_of(&table).map(Err))?;
-            Some((table, card))
-        };
-        Ok(self.folders(STREAMS)?.into_iter().filter_map(with_card).collect())
+        let mut streams = BTreeMap::new();
+        for table in self.folders(STREAMS)? {
+            let metadata = match self.card(&table) {
+                Ok(Some(metadata)) => Ok(metadata),
+                Ok(None) => match self.loss_of(&table) {
+                    Some(error) => Err(error),
+                    None => continue,
+                },
+                Err(error) => Err(error),
+            };
+            streams.insert(table, metadata);
+        }
+        Ok(streams)
     }
 
-    /// Returns the card of a table's stream. `None` if there is none.
+    /// Returns the metadata of a table's stream, or `None` if the file does not exist.
     pub(crate) fn card(&self, table: &str) -> Result<Option<Card>, NoCard> {
         self.card_at(&of_stream(table, CARD))
     }
 
     fn card_at(&self, path: &Path) -> Result<Option<Card>, NoCard> {
-        let read = self.read(path).map_err(|error| NoCard { why: error.to_string(), is_lost: false })?;
-        let shown = self.root().join(path);
-        read.map(|bytes| Card::decode(&bytes)).transpose().map_err(|flaw| match flaw {
-            Flaw::Damaged(why) => {
-                NoCard { why: format!("{} is damaged: {why}", shown.display()), is_lost: true }
+        let bytes = self.read(path).map_err(|error| NoCard { why: error.to_string(), is_lost: false })?;
+        let Some(bytes) = bytes else { return Ok(None) };
+        let full_path = self.root().join(path);
+        match Card::decode(&bytes) {
+            Ok(metadata) => Ok(Some(metadata)),
+            Err(Flaw::Damaged(reason)) => {
+                Err(NoCard { why: format!("{} is damaged: {reason}", full_path.display()), is_lost: true })
             }
-            Flaw::Later(version) => NoCard {
-                why: format!("{} has version {version}, which a later program wrote", shown.display()),
+            Err(Flaw::Later(version)) => Err(NoCard {
+                why: format!("{} has version {version}, which a later program wrote", full_path.display()),
                 is_lost: false,
-            },
-        })
+            }),
+        }
     }
 
-    /// Returns an error if a folder without a card has had records, so that no crash can have left it.
+    /// Returns an error for a folder without metadata if its log has had records. Otherwise the folder is only the
+    /// leftover of a crash during creation.
     fn loss_of(&self, table: &str) -> Option<NoCard> {
         let has_records = self.home_of(table, table).reader().ok()?.next_id() > TransId::FIRST;
-        let why = format!("{} is missing", self.root().join(of_stream(table, CARD)).display());
-        has_records.then_some(NoCard { why, is_lost: true })
+        let reason = format!("{} is missing", self.root().join(of_stream(table, CARD)).display());
+        has_records.then_some(NoCard { why: reason, is_lost: true })
     }
 
-    /// Makes a stream. Its card is the commit point: a folder without one is left from a crash, and has no records.
-    pub(crate) fn make(&self, table: &str, card: &Card, clock: &Clock) -> Result<(), Error> {
-        self.make_log(table, clock).and_then(|()| self.save_card(table, card))
+    /// Creates a stream. Writing the metadata is the commit point: a crash before that leaves a folder without records.
+    pub(crate) fn make(&self, table: &str, metadata: &Card, clock: &Clock) -> Result<(), Error> {
+        self.make_log(table, clock)?;
+        self.save_card(table, metadata)
     }
 
-    /// Makes the log of a stream, unless it has one.
+    /// Creates the log of a stream, unless it exists.
     pub(crate) fn make_log(&self, table: &str, clock: &Clock) -> Result<(), Error> {
         self.expect_in_place()?;
         self.disk.create_dir_all(&of_stream(table, LOG))?;
@@ -219,21 +267,22 @@ impl StreamsDir {
         Ok(self.home_of(table, table).new_writer(clock)?.close()?)
     }
 
-    pub(crate) fn save_card(&self, table: &str, card: &Card) -> Result<(), Error> {
-        self.touching(table, self.disk.publish_file(&of_stream(table, CARD), &card.encode()))
+    pub(crate) fn save_card(&self, table: &str, metadata: &Card) -> Result<(), Error> {
+        let result = self.disk.publish_file(&of_stream(table, CARD), &metadata.encode());
+        self.touching(ChangeScope::Table(table), result)
     }
 
-    /// Returns where the log of a stream is.
+    /// Returns the location of a stream's log.
     pub(crate) fn home_of(&self, table: &str, stream: &str) -> Home {
         self.home_at(&of_stream(table, LOG), stream)
     }
 
     fn home_at(&self, path: &Path, stream: &str) -> Home {
-        let simulated = self.simulated.as_ref().map(|folder| folder(path));
+        let simulated = self.simulated.as_ref().map(|open_folder| open_folder(path));
         Home::Own { dir: self.root().join(path), stream: stream.to_owned(), simulated }
     }
 
-    /// Returns an empty directory for a log that is to take the place of a stream's present one.
+    /// Creates an empty directory in which a replacement for a stream's log can be built.
     pub(crate) fn next_home(&self, table: &str) -> Result<Home, Error> {
         self.expect_in_place()?;
         self.remove_next_log(table)?;
@@ -242,33 +291,36 @@ impl StreamsDir {
         Ok(self.home_at(&of_stream(table, NEXT_LOG), table))
     }
 
-    /// The commit point of a stream's next log, and of its erasures under the numbers of that log.
+    /// Atomically replaces a stream's log with the one built in [`StreamsDir::create_next_log_dir`]. This is the commit
+    /// point for both the log and `erasures`, which use the new log's record ids.
     pub(crate) fn begin_joining(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
-        let (next, log) = (of_stream(table, NEXT_LOG), of_stream(table, LOG));
+        let next = of_stream(table, NEXT_LOG);
+        let log = of_stream(table, LOG);
         self.write_erasures(&next.join(JOINING), erasures)?;
-        match if_there(self.disk.stat(&log))? {
-            Some(_) => self.disk.exchange(&next, &log),
-            None => self.disk.rename(&next, &log),
-        }?;
-        Ok(self.disk.sync_dir(&of_stream(table, ""))?)
+        if if_there(self.disk.stat(&log))?.is_some() {
+            self.disk.exchange(&next, &log)?;
+        } else {
+            self.disk.rename(&next, &log)?;
+        }
+        Ok(self.disk.sync_dir(&stream_folder(table))?)
     }
 
-    /// Returns the erasures that came with a stream's log, if the store may not know that log yet.
+    /// Returns the erasures that came with a replacement log, or `None` unless a replacement is unfinished.
     pub(crate) fn joining<T: DeserializeOwned>(&self, table: &str) -> Result<Option<Vec<T>>, Error> {
         self.read_erasures(&of_stream(table, LOG).join(JOINING))
     }
 
-    /// Removes the log before, whose records may be erased ones, and then the sign that this is still to be done.
+    /// Finishes a log replacement: deletes the old log, which may contain erased records, and then the marker file.
     pub(crate) fn end_joining(&self, table: &str) -> Result<(), Error> {
         self.remove_next_log(table)?;
         self.disk.remove_file(&of_stream(table, LOG).join(JOINING))?;
-        self.touching(table, self.disk.sync_dir(&of_stream(table, LOG)))
+        self.touching(ChangeScope::Table(table), self.disk.sync_dir(&of_stream(table, LOG)))
     }
 
     pub(crate) fn remove_next_log(&self, table: &str) -> Result<(), Error> {
         if if_there(self.disk.stat(&of_stream(table, NEXT_LOG)))?.is_some() {
             self.delete(&of_stream(table, NEXT_LOG), LOG_FILES)?;
-            self.disk.sync_dir(&of_stream(table, ""))?;
+            self.disk.sync_dir(&stream_folder(table))?;
         }
         Ok(())
     }
@@ -278,14 +330,14 @@ impl StreamsDir {
     }
 
     pub(crate) fn save_erasures(&self, table: &str, erasures: &[impl Serialize]) -> Result<(), Error> {
-        self.touching(table, self.write_erasures(&of_stream(table, ERASURES), erasures))
+        self.touching(ChangeScope::Table(table), self.write_erasures(&of_stream(table, ERASURES), erasures))
     }
 
     fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
         let Some(bytes) = self.read(path)? else { return Ok(None) };
-        let damaged = |why: &str| {
+        let damaged = |reason: &str| {
             let advice = "remove that file, and ask again for the erasures that were not finished";
-            Error::Disk(format!("{} is damaged: {why}; {advice}", self.root().join(path).display()))
+            Error::Disk(format!("{} is damaged: {reason}; {advice}", self.root().join(path).display()))
         };
         let bytes = checksum::strip("", &bytes).map_err(|_| damaged("it does not match its checksum"))?;
         let (Erasures::Keyed { requests } | Erasures::Bare(requests)) =
@@ -293,76 +345,86 @@ impl StreamsDir {
         Ok(Some(requests))
     }
 
-    /// The file has a checksum, because a damaged number would erase another row.
+    /// The file has a checksum, because a damaged record id would erase the wrong row.
     fn write_erasures(&self, path: &Path, requests: &[impl Serialize]) -> io::Result<()> {
         self.disk.publish_file(path, &checksum::add(&json(&Erasures::Keyed { requests })?))
     }
 
-    /// Returns the marks of the heavy jobs in a stream. They are only hints, so none of these methods fails.
+    /// Returns the markers of a stream's heavy jobs. Markers are only hints, so the methods for them ignore errors.
     pub(crate) fn work_marks(&self, table: &str) -> Vec<String> {
-        let entries = self.disk.list(&of_stream(table, "")).unwrap_or_default();
+        let entries = self.disk.list(&stream_folder(table)).unwrap_or_default();
         let names =
             entries.iter().filter_map(|entry| entry.name.to_str()).filter(|name| STREAM_FILES.has_file(name));
         names.filter_map(|name| Some(name.strip_prefix(WORK)?.to_owned())).collect()
     }
 
-    pub(crate) fn mark_work(&self, table: &str, mark: &str) {
-        drop(self.disk.create_file(&of_stream(table, &format!("{WORK}{mark}"))));
+    pub(crate) fn mark_work(&self, table: &str, marker: &str) {
+        drop(self.disk.create_file(&of_stream(table, &format!("{WORK}{marker}"))));
     }
 
-    pub(crate) fn unmark_work(&self, table: &str, mark: &str) {
-        drop(self.disk.remove_file(&of_stream(table, &format!("{WORK}{mark}"))));
+    pub(crate) fn unmark_work(&self, table: &str, marker: &str) {
+        drop(self.disk.remove_file(&of_stream(table, &format!("{WORK}{marker}"))));
     }
 
-    /// Returns the size of the files of a stream's log, as far as they can be seen.
+    /// Returns the total size of a stream's log files, skipping those that cannot be read.
     pub(crate) fn log_bytes(&self, table: &str) -> u64 {
         self.bytes_below(&of_stream(table, LOG))
     }
 
     fn bytes_below(&self, folder: &Path) -> u64 {
-        let of_entry = |entry: host::Entry| match (entry.kind, folder.join(entry.name)) {
-            (host::Kind::File, path) => self.disk.stat(&path).map_or(0, |stat| stat.len),
-            (_, path) => self.bytes_below(&path),
-        };
-        self.disk.list(folder).unwrap_or_default().into_iter().map(of_entry).sum()
+        let mut bytes = 0;
+        for entry in self.disk.list(folder).unwrap_or_default() {
+            let path = folder.join(entry.name);
+            bytes += match entry.kind {
+                host::Kind::File => self.disk.stat(&path).map_or(0, |stat| stat.len),
+                _ => self.bytes_below(&path),
+            };
+        }
+        bytes
     }
 
-    /// `None` if the file is missing or cannot be read. It only has hints.
+    /// Returns the idle time of each consumer group. `None` if the file is missing or unreadable: it can be rebuilt.
     pub(crate) fn groups(&self) -> Option<BTreeMap<String, u64>> {
         serde_json::from_slice(&self.read(Path::new(GROUPS)).ok()??).ok()
     }
 
     pub(crate) fn save_groups(&self, idle: &BTreeMap<String, u64>) -> Result<(), Error> {
-        self.touching("", self.disk.publish_file(Path::new(GROUPS), &json(idle)?))
+        self.touching(ChangeScope::Root, self.disk.publish_file(Path::new(GROUPS), &json(idle)?))
     }
 
-    /// The commit point of a removal. The folder stays among the removed ones until the store has lost the table too.
+    /// The commit point of a removal: moves the stream's folder to `removed`. It stays there until the table is deleted
+    /// from the store.
     pub(crate) fn begin_removal(&self, table: &str) -> Result<(), Error> {
-        self.move_stream((STREAMS, table), REMOVED, table)
+        self.move_stream(STREAMS, table, REMOVED, table)
     }
 
-    /// A stream cannot be created while its removal is pending, so a folder beside a live stream is somebody's copy.
+    /// Returns the tables whose removal is unfinished. A stream cannot be created while its removal is pending, so a
+    /// folder in `removed` that has the name of a live stream is a user's copy, and is ignored.
     pub(crate) fn removals(&self) -> Result<Vec<String>, Error> {
         let mut tables = self.own_folders(REMOVED)?;
         tables.retain(|table| !matches!(self.card(table), Ok(Some(_))));
         Ok(tables)
     }
 
-    /// Removes the log of a removed stream, and returns its card. On a full disk, that makes room for the rest.
+    /// Deletes the log of a removed stream, and returns its metadata. On a full disk, this frees the space that the
+    /// remaining steps need.
     pub(crate) fn empty_removed(&self, table: &str) -> Result<Option<Card>, Error> {
         let folder = Path::new(REMOVED).join(table);
         self.disk.remove_own(&folder.join(LOG), LOG_FILES)?;
-        self.card_at(&folder.join(CARD))
-            .or_else(|no| if no.is_lost { Ok(None) } else { Err(Error::Disk(no.why)) })
+        match self.card_at(&folder.join(CARD)) {
+            Ok(metadata) => Ok(metadata),
+            Err(error) if error.is_lost => Ok(None),
+            Err(error) => Err(Error::Disk(error.why)),
+        }
     }
 
     pub(crate) fn end_removal(&self, table: &str) -> Result<(), Error> {
         self.delete_stream_folder(&Path::new(REMOVED).join(table))?;
-        // If the folder came back after a power cut, a new stream of this name would wait for it.
-        self.touching(table, self.disk.sync_dir(Path::new(REMOVED)))
+        // Without the sync, the folder could reappear after a power cut, and block a new stream of this name.
+        self.touching(ChangeScope::Table(table), self.disk.sync_dir(Path::new(REMOVED)))
     }
 
-    /// Takes a stream out of the directory without destroying its log, and returns where it is now.
+    /// Moves a stream to `set-aside` without deleting its log, and returns the new path.
     pub(crate) fn set_aside(&self, table: &str) -> Result<PathBuf, Error> {
         self.set_aside_from(STREAMS, table)
     }
@@ -370,32 +432,33 @@ impl StreamsDir {
     fn set_aside_from(&self, folder: &str, table: &str) -> Result<PathBuf, Error> {
         let name = later_folder(table, &random_id());
         self.make_folder(SET_ASIDE)?;
-        self.move_stream((folder, table), SET_ASIDE, &name).map(|()| self.root().join(SET_ASIDE).join(name))
+        self.move_stream(folder, table, SET_ASIDE, &name)?;
+        Ok(self.root().join(SET_ASIDE).join(name))
     }
 
-    /// Makes a folder that other users cannot enter.
+    /// Creates a folder that other users cannot access.
     pub(crate) fn make_folder(&self, name: &str) -> Result<(), Error> {
         self.disk.create_dir_all(Path::new(name))?;
         self.make_private(Path::new(name));
         Ok(())
     }
 
-    fn move_stream(&self, (from, table): (&str, &str), folder: &str, name: &str) -> Result<(), Error> {
-        let target = Path::new(folder).join(name);
+    /// Durably renames `from/table` to `to/new_name`. Whatever has that name already is set aside.
+    fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
+        let target = Path::new(to).join(new_name);
         if if_there(self.disk.stat(&target))?.is_some() {
             self.set_foreign_aside(&target)?;
         }
         self.disk.rename(&Path::new(from).join(table), &target)?;
-        self.touching(
-            table,
-            [folder, from].into_iter().try_for_each(|name| self.disk.sync_dir(Path::new(name))),
-        )
+        let synced = [to, from].into_iter().try_for_each(|parent| self.disk.sync_dir(Path::new(parent)));
+        self.touching(ChangeScope::Table(table), synced)
     }
 
-    /// Makes the folder of a stream anew, for a backup. It does not count until it has a card.
+    /// Recreates a stream's folder in a backup, empty. The folder is not a stream until it has metadata.
     pub(crate) fn clear(&self, table: &str) -> Result<(), Error> {
-        if_there(self.disk.remove_tree(&Path::new(STREAMS).join(table)))?;
-        Ok(self.disk.create_dir_all(&Path::new(STREAMS).join(table))?)
+        let folder = stream_folder(table);
+        if_there(self.disk.remove_tree(&folder))?;
+        Ok(self.disk.create_dir_all(&folder)?)
     }
 
     pub(super) fn delete_stream_folder(&self, folder: &Path) -> Result<(), Error> {
@@ -405,7 +468,7 @@ impl StreamsDir {
         self.delete(folder, STREAM_FILES)
     }
 
-    /// Frees the name of a folder. Its own files are deleted, and foreign ones are set aside.
+    /// Removes a folder. Loghold's own files are deleted, and foreign files are set aside.
     pub(super) fn delete(&self, folder: &Path, names: OwnNames) -> Result<(), Error> {
         if !self.disk.remove_own(folder, names)? {
             self.set_foreign_aside(folder)?;
@@ -425,20 +488,21 @@ impl StreamsDir {
         Ok(self.disk.sync_dir(Path::new(SET_ASIDE))?)
     }
 
-    /// Returns the folders that have a card, or only what an interrupted deletion leaves.
+    /// Returns the folders that Loghold created: those with matching metadata, or with only the leftovers of an
+    /// interrupted deletion.
     fn own_folders(&self, dir: &str) -> Result<Vec<String>, Error> {
-        let mut own = Vec::new();
+        let mut tables = Vec::new();
         for table in self.folders(dir)? {
             let folder = Path::new(dir).join(&table);
             let is_own = match self.card_at(&folder.join(CARD)) {
-                Ok(Some(card)) => table_of(&card.name) == table,
+                Ok(Some(metadata)) => table_of(&metadata.name) == table,
                 _ => foreign_in_stream(&self.disk, &folder)?.is_empty(),
             };
             if is_own {
-                own.push(table);
+                tables.push(table);
             }
         }
-        Ok(own)
+        Ok(tables)
     }
 
     fn folders(&self, dir: &str) -> Result<Vec<String>, Error> {
@@ -448,38 +512,42 @@ impl StreamsDir {
     }
 
     pub(super) fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
-        if_there(self.disk.open_file(path))?.map(|file| file.read_all(FILE_BYTES_MAX)).transpose()
+        let Some(file) = if_there(self.disk.open_file(path))? else { return Ok(None) };
+        file.read_all(FILE_BYTES_MAX).map(Some)
     }
 }
 
-/// A *stray* is a stream of the directory whose place that of the journal has taken. It may have records that the journal lacks.
+/// A *diverged log* is a local stream that a restore from the journal has replaced. It may have records that the
+/// journal lacks.
 impl StreamsDir {
-    /// Frees the place of a stream. If it has a stray already, this is what an interrupted start has restored.
+    /// Moves a local stream out of the way of a restore. If the table has a diverged log already, the stream is the
+    /// leftover of an interrupted restore, and is deleted.
     pub(crate) fn make_stray(&self, table: &str) -> Result<(), Error> {
-        if if_there(self.disk.stat(&of_stream(table, "")))?.is_none() {
+        let folder = stream_folder(table);
+        if if_there(self.disk.stat(&folder))?.is_none() {
             return Ok(());
         }
-        if self.strays()?.iter().any(|stray| stray == table) {
-            return self.delete_stream_folder(&of_stream(table, ""));
+        if self.strays()?.iter().any(|diverged| diverged == table) {
+            return self.delete_stream_folder(&folder);
         }
         self.make_folder(STRAYS)?;
-        self.move_stream((STREAMS, table), STRAYS, table)
+        self.move_stream(STREAMS, table, STRAYS, table)
     }
 
     pub(crate) fn strays(&self) -> Result<Vec<String>, Error> {
-        if_there(self.disk.stat(Path::new(STRAYS)))?.map_or(Ok(Vec::new()), |_| self.own_folders(STRAYS))
+        if if_there(self.disk.stat(Path::new(STRAYS)))?.is_none() {
+            return Ok(Vec::new());
+        }
+        self.own_folders(STRAYS)
     }
 
-    /// Returns the card of a stray, its erasures and its log.
+    /// Returns the metadata, the pending erasures and the location of a diverged log.
     pub(crate) fn stray<T: DeserializeOwned>(&self, table: &str) -> Result<(Card, Vec<T>, Home), Error> {
         let folder = Path::new(STRAYS).join(table);
-        let card = self.card_at(&folder.join(CARD)).map_err(|no| Error::Disk(no.why))?;
-        let card = card.ok_or_else(|| Error::Disk(format!("it has no {CARD}")))?;
-        Ok((
-            card,
-            self.read_erasures(&folder.join(ERASURES))?.unwrap_or_default(),
-            self.home_at(&folder.join(LOG), table),
-        ))
+        let metadata = self.card_at(&folder.join(CARD)).map_err(|error| Error::Disk(error.why))?;
+        let metadata = metadata.ok_or_else(|| Error::Disk(format!("it has no {CARD}")))?;
+        let erasures = self.read_erasures(&folder.join(ERASURES))?.unwrap_or_default();
+        Ok((metadata, erasures, self.home_at(&folder.join(LOG), table)))
     }
 
     pub(crate) fn remove_stray(&self, table: &str) -> Result<(), Error> {
@@ -498,8 +566,12 @@ impl fmt::Debug for StreamsDir {
     }
 }
 
+fn stream_folder(table: &str) -> PathBuf {
+    Path::new(STREAMS).join(table)
+}
+
 pub(super) fn of_stream(table: &str, name: &str) -> PathBuf {
-    [STREAMS, table, name].into_iter().filter(|part| !part.is_empty()).collect()
+    stream_folder(table).join(name)
 }
 
 pub(super) fn json(value: &impl Serialize) -> io::Result<Vec<u8>> {

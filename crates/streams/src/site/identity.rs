@@ -1,4 +1,4 @@
-//! `Identity`: the file `loghold.json`, which says who the daemon of a directory is, and where its tables are.
+//! `Identity`: the file `loghold.json`, which binds a data directory to its store, its namespace and its last claim.
 
 use std::path::Path;
 
@@ -11,24 +11,24 @@ use crate::site::claim::{last_number, namespaces};
 
 pub(crate) const IDENTITY: &str = "loghold.json";
 
-/// The folder for the store, unless that is somewhere else.
+/// The folder of the default store, inside the data directory.
 pub(crate) const STORE: &str = "store";
 
-/// In version 2 the streams have cards, which an earlier program would pass over.
+/// Version 2 added stream ids and settings to the metadata, which an older version of Loghold would ignore.
 const VERSION: u32 = 2;
 
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Who the daemon of a directory is, and where its tables are.
+/// The store, the namespace and the claim that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     pub(crate) version: u32,
-    /// The random number of a claim, from before it is written until it is known to be.
+    /// The id of a claim in flight: saved before the claim is written, and cleared once the write is confirmed.
     pub(crate) claiming: Option<String>,
-    /// Set once the namespace is claimed. From then on neither it nor the store can change.
+    /// Set once the namespace is claimed. From then on, neither the namespace nor the store can change.
     pub claim: Option<Claimed>,
-    /// Set in a backup, until a daemon has served it.
+    /// Set in a backup, until a server has started in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Backup>,
 }
@@ -37,7 +37,7 @@ pub struct Identity {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claimed {
-    /// The URL of the store. `None` for the one in the directory itself, which may be moved with it.
+    /// The URL of the store. `None` for the store inside the directory, which can be moved along with it.
     pub store: Option<String>,
     /// The name of the namespace.
     pub namespace: String,
@@ -59,12 +59,15 @@ impl Default for Identity {
 }
 
 impl Identity {
-    /// Reads the identity of a directory, if a daemon has ever served it.
+    /// Reads the identity of a directory. Returns `None` if no server has ever used the directory.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the file is damaged, and the tables are somewhere else; [`Error::Disk`].
+    /// [`Error::Invalid`] if the file is damaged and the store is external; [`Error::Io`].
     pub fn of(dir: &Path) -> Result<Option<Identity>, Error> {
-        if_there(Disk::open_existing(dir))?.map_or(Ok(None), |disk| Identity::on(&disk))
+        match if_there(Disk::open_existing(dir))? {
+            Some(disk) => Identity::on(&disk),
+            None => Ok(None),
+        }
     }
 
     pub(crate) fn on(disk: &Disk) -> Result<Option<Identity>, Error> {
@@ -73,27 +76,32 @@ impl Identity {
             version: u32,
         }
         let Some(file) = if_there(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
-        let (bytes, dir) = (file.read_all(BYTES_MAX)?, disk.root().display());
+        let bytes = file.read_all(BYTES_MAX)?;
+        let dir = disk.root().display();
         if let Ok(Version { version }) = serde_json::from_slice(&bytes)
             && !(1..=VERSION).contains(&version)
         {
             return Err(Error::Disk(format!("{dir} has version {version}, which a later program wrote")));
         }
         match serde_json::from_slice(&bytes) {
-            Ok(Identity { backup: Some(Backup::Unfinished), .. }) => {
-                Err(Error::Disk(format!("{dir} is a backup that was not finished: remove it, and make another")))
-            }
+            Ok(Identity { backup: Some(Backup::Unfinished), .. }) => Err(Error::Disk(format!(
+                "{dir} is a backup that was not finished: remove it, and make another"
+            ))),
             Ok(identity) => Ok(Some(Identity { version: VERSION, ..identity })),
-            Err(error) => Identity::of_own_store(disk)?.map(Some).ok_or_else(|| {
-                Error::Invalid(format!(
+            Err(error) => {
+                if let Some(identity) = Identity::of_own_store(disk)? {
+                    return Ok(Some(identity));
+                }
+                Err(Error::Invalid(format!(
                     "{dir}/{IDENTITY} is damaged ({error}), and it said where the tables are: start once with --store URL, \
                      --take-over, and --namespace if they have one"
-                ))
-            }),
+                )))
+            }
         }
     }
 
-    /// A store within the directory has all that the file had, unless several daemons use it.
+    /// Rebuilds the identity from the store inside the directory. That works only if the store has exactly one
+    /// namespace.
     fn of_own_store(disk: &Disk) -> Result<Option<Identity>, Error> {
         let store = Store::on_disk("", disk)?.below(STORE);
         let Ok([namespace]) = <[String; 1]>::try_from(namespaces(&store)?) else { return Ok(None) };

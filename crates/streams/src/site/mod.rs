@@ -1,4 +1,5 @@
-//! What the named streams of a daemon share: one directory for their logs, and one namespace of a store for their tables.
+//! The node: what all named streams of a server share. That is one data directory for their logs, and one namespace in
+//! a store for their tables.
 
 pub(crate) mod backup;
 pub(crate) mod card;
@@ -34,28 +35,28 @@ use crate::site::journal::{Journal, JournalSettings};
 use crate::site::room::{Room, store_space};
 use crate::site::rules::Rules;
 
-/// Where a daemon's named streams and their tables are.
+/// Where a server keeps its named streams and their tables.
 #[derive(Clone, Debug)]
 pub struct Site {
-    /// The directory of the logs.
+    /// The data directory, which contains the logs.
     pub dir: PathBuf,
     /// The store that all namespaces share.
     pub store: Store,
-    /// Whether the store lies in the directory, and so may be moved with it.
+    /// Whether the store is inside the data directory, and so can be moved along with it.
     pub is_store_in_dir: bool,
     /// The namespace of the tables.
     pub namespace: String,
-    /// What to do if another directory has the namespace.
+    /// What to do if another server owns the namespace.
     pub if_claimed: IfClaimed,
-    /// The name of the machine, by which other daemons name this one.
+    /// The name of this machine, which other servers use in messages.
     pub machine: String,
-    /// How other daemons reach this one.
+    /// How other servers reach this one.
     pub door: Option<Door>,
-    /// `None` for a store in a directory, which goes with the machine anyway.
+    /// `None` for a store on a local disk, where a journal would be lost together with the machine.
     pub journal: Option<JournalSettings>,
 }
 
-/// A site whose directory this process has.
+/// A data directory that this process has locked, with its namespace.
 #[derive(Debug)]
 pub(crate) struct OpenSite {
     pub(crate) site: Site,
@@ -67,110 +68,126 @@ pub(crate) struct OpenSite {
     pub(crate) copies: Copies,
     pub(crate) clock: Clock,
     pub(crate) rules: Mutex<Arc<Rules>>,
-    /// Whether the store may have tables that the directory does not continue, so that the start has to wait for it.
+    /// Whether the store may have tables that the local logs do not continue. Startup then requires the store.
     pub(crate) is_taking_over: bool,
-    /// Whether another directory, or a later state of this one, has had the namespace since.
+    /// Whether the namespace has a later claim than this directory's, by another directory or a newer copy of this one.
     pub(crate) has_gone_on: bool,
 }
 
 impl Site {
-    /// The folder in the directory for the store, unless that is somewhere else.
+    /// The folder of the default store, inside the data directory.
     pub const STORE: &str = STORE;
 
     pub(crate) fn cards_of(&self, namespace: &str) -> Cards {
         Cards { store: self.store.clone(), namespace: namespace.to_owned() }
     }
 
-    /// Finds the claim that this process follows. The claim itself is not written yet.
-    pub(crate) fn open(self, dir: StreamsDir, rules: Rules, clock: &Clock) -> Result<OpenSite, Error> {
-        let (store, takes_over) = (
-            (!self.is_store_in_dir).then(|| self.store.url().to_owned()),
-            self.if_claimed == IfClaimed::TakeOver,
-        );
+    /// Opens the node, and determines which claim this process succeeds. Does not write the new claim yet.
+    pub(crate) fn open(self, dir: StreamsDir, defaults: Rules, clock: &Clock) -> Result<OpenSite, Error> {
+        let store_url = (!self.is_store_in_dir).then(|| self.store.url().to_owned());
+        let takes_over = self.if_claimed == IfClaimed::TakeOver;
         let identity = match Identity::on(dir.disk()) {
-            // The options say all that the file did.
-            Err(Error::Invalid(_)) if takes_over && store.is_some() => Identity::default(),
-            read => read?.unwrap_or_default(),
+            Ok(identity) => identity.unwrap_or_default(),
+            // The file is damaged, but the options provide everything that it contained.
+            Err(Error::Invalid(_)) if takes_over && store_url.is_some() => Identity::default(),
+            Err(error) => return Err(error),
         };
-        let known = self.known_claim(&identity, store.as_deref(), &dir)?;
-        if known.is_none() && last_number(&self.store, &self.namespace)? == 0 {
-            own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
+        let own_claim = self.known_claim(&identity, store_url.as_deref(), &dir)?;
+        if own_claim.is_none() {
+            if last_number(&self.store, &self.namespace)? == 0 {
+                own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
+            }
+            if !self.store.url().starts_with("file:") {
+                self.store.check()?;
+            }
         }
-        if known.is_none() && !self.store.url().starts_with("file:") {
-            self.store.check()?;
-        }
-        let number = if takes_over { last_number(&self.store, &self.namespace)? } else { known.unwrap_or(0) };
-        if takes_over && known != Some(number) {
+        // A normal start follows the directory's own claim, so that it is fenced if a later one exists.
+        let number =
+            if takes_over { last_number(&self.store, &self.namespace)? } else { own_claim.unwrap_or(0) };
+        if takes_over && own_claim != Some(number) {
             if number == 0 {
                 tracing::warn!(
                     namespace = self.namespace,
                     "no daemon has had it, so there is nothing to take over"
                 );
             }
-            // Another daemon has had these tables since, and may have added to them.
-            dir.removals()?.iter().try_for_each(|table| dir.end_removal(table))?;
+            // Abandon unfinished removals: another server has owned these tables since, and may have added rows.
+            for table in dir.removals()? {
+                dir.end_removal(&table)?;
+            }
         }
-        let (dir, before) = (Arc::new(dir), Claimed { store, namespace: self.namespace.clone(), number });
-        let claim = self.claim_of(&dir, self.journal.map(|journal| journal.promise(&dir)).transpose()?);
-        let tenure = Arc::new(Tenure::after(before, (Arc::clone(&dir), identity), &self.store, claim));
+
+        let dir = Arc::new(dir);
+        let previous = Claimed { store: store_url, namespace: self.namespace.clone(), number };
+        let guarantee = match self.journal {
+            Some(settings) => Some(settings.promise(&dir)?),
+            None => None,
+        };
+        let claim = self.claim_of(&dir, guarantee);
+        let ownership = Arc::new(Tenure::after(previous, Arc::clone(&dir), identity, &self.store, claim));
+        let journal = match self.journal {
+            Some(settings) => Some(Journal::open(settings, &dir, &ownership, clock)?),
+            None => None,
+        };
         Ok(OpenSite {
-            journal: self
-                .journal
-                .map(|settings| Journal::open(settings, (&dir, &tenure), clock))
-                .transpose()?,
-            tenure,
+            journal,
+            tenure: ownership,
             cards: self.cards_of(&self.namespace),
             copies: Copies::new(&self.namespace),
             room: Room::default(),
             clock: clock.clone(),
-            rules: Mutex::new(Arc::new(rules)),
-            has_gone_on: known.is_some_and(|known| known < number),
-            is_taking_over: takes_over || known.is_none(),
+            rules: Mutex::new(Arc::new(defaults)),
+            has_gone_on: own_claim.is_some_and(|own_claim| own_claim < number),
+            is_taking_over: takes_over || own_claim.is_none(),
             dir,
             site: self,
         })
     }
 
-    fn claim_of(&self, dir: &StreamsDir, journal: Option<Promise>) -> Claim {
-        let place = format!("{} on {}", dir.root().display(), self.machine);
-        Claim { owner: String::new(), place, journal, door: self.door.clone() }
+    /// Returns the contents of this server's claim. The id is filled in when the claim is written.
+    fn claim_of(&self, dir: &StreamsDir, guarantee: Option<Promise>) -> Claim {
+        let location = format!("{} on {}", dir.root().display(), self.machine);
+        Claim { owner: String::new(), place: location, journal: guarantee, door: self.door.clone() }
     }
 
-    /// Returns the number of the directory's last claim of this namespace, if it has had one.
+    /// Returns the number of the directory's last claim on this namespace, if any. Fails if the directory belongs to
+    /// another store or namespace. The exception is a backup whose own store has been copied to the configured one.
     fn known_claim(
         &self,
         identity: &Identity,
-        store: Option<&str>,
+        store_url: Option<&str>,
         dir: &StreamsDir,
     ) -> Result<Option<u64>, Error> {
-        let Some(known) = &identity.claim else { return Ok(None) };
-        let (shown, is_backup) = (self.dir.display(), identity.backup.is_some());
-        if is_backup && known.store.is_some() && self.if_claimed == IfClaimed::Refuse {
-            let what = format!(
-                "{shown} is a backup, and its daemon may still have the namespace {}",
-                known.namespace
+        let Some(claimed) = &identity.claim else { return Ok(None) };
+        let path = self.dir.display();
+        let is_backup = identity.backup.is_some();
+        if is_backup && claimed.store.is_some() && self.if_claimed == IfClaimed::Refuse {
+            let message = format!(
+                "{path} is a backup, and its daemon may still have the namespace {}",
+                claimed.namespace
             );
-            return Err(Error::Claimed(what));
+            return Err(Error::Claimed(message));
         }
-        if (known.store.as_deref(), &known.namespace) == (store, &self.namespace) {
-            return Ok(Some(known.number));
+        if claimed.store.as_deref() == store_url && claimed.namespace == self.namespace {
+            return Ok(Some(claimed.number));
         }
-        if !(is_backup && known.store.is_none() && known.namespace == self.namespace) {
+        let is_backup_with_tables = is_backup && claimed.store.is_none();
+        if !is_backup_with_tables || claimed.namespace != self.namespace {
             return Err(Error::Invalid(format!(
-                "the tables of {shown} are in the namespace {} of {}, and cannot move",
-                known.namespace,
-                known.store.as_deref().unwrap_or("its own store")
+                "the tables of {path} are in the namespace {} of {}, and cannot move",
+                claimed.namespace,
+                claimed.store.as_deref().unwrap_or("its own store")
             )));
         }
         if !dir.streams()?.is_empty() && self.cards_of(&self.namespace).tables()?.is_empty() {
-            let what = format!(
-                "{} has no table of this backup: copy all of {shown}/{STORE} there first",
+            let message = format!(
+                "{} has no table of this backup: copy all of {path}/{STORE} there first",
                 self.store.url()
             );
-            return Err(Error::Invalid(what));
+            return Err(Error::Invalid(message));
         }
         tracing::warn!(
-            "remove {shown}/{STORE} once this start has succeeded: nothing reads it then, and no erasure reaches it"
+            "remove {path}/{STORE} once this start has succeeded: nothing reads it then, and no erasure reaches it"
         );
         Ok(None)
     }
@@ -181,17 +198,23 @@ impl OpenSite {
         Arc::clone(&locked(&self.rules))
     }
 
-    /// Returns when the journal has all that was changed in a table, if there is a journal.
+    /// Blocks until all changes to a table are committed in the journal. Does nothing without a journal.
     pub(crate) fn pass_journal(&self, table: &str) -> Result<(), Error> {
-        self.journal.iter().try_for_each(|journal| journal.pass(table))
+        match &self.journal {
+            Some(journal) => journal.pass(table),
+            None => Ok(()),
+        }
     }
 
-    /// Returns when the journal has lost the files that a table's log has lost. See [`Journal::purge`].
-    pub(crate) fn purge_journal(&self, table: &str, step: u64) -> Result<(), Error> {
-        self.journal.iter().try_for_each(|journal| journal.purge(table, step))
+    /// Blocks until a checkpoint has deleted the files that the table's log no longer has. See [`Journal::purge`].
+    pub(crate) fn purge_journal(&self, table: &str, purge_id: u64) -> Result<(), Error> {
+        match &self.journal {
+            Some(journal) => journal.purge(table, purge_id),
+            None => Ok(()),
+        }
     }
 
-    /// Fails if another daemon has taken over while this one stalled. See [`Journal::expect_current`].
+    /// Fencing for reads. See [`Journal::ensure_current`].
     pub(crate) async fn expect_current(&self) -> Result<(), Error> {
         match &self.journal {
             Some(journal) => Box::pin(journal.expect_current()).await,
@@ -203,9 +226,12 @@ impl OpenSite {
         self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, quantity::milliseconds)
     }
 
-    /// Takes room for so many bytes of records.
+    /// Reserves disk space for an append. On a nearly full disk, this applies backpressure with a retryable error.
     pub(crate) fn take_room(&self, bytes: usize) -> Result<(), Error> {
-        self.room.take(bytes).then_some(()).ok_or_else(|| Error::Later(self.lacks_room()))
+        if !self.room.take(bytes) {
+            return Err(Error::Later(self.lacks_room()));
+        }
+        Ok(())
     }
 
     pub(crate) fn lacks_room(&self) -> String {
@@ -216,12 +242,13 @@ impl OpenSite {
         format!("the disk of {} is nearly full, and what is left is {needed}", self.dir.root().display())
     }
 
-    /// Returns how many bytes the store can take without stopping appends. `None` unless it is a directory.
+    /// Returns how many bytes can be written to the store before appends are rejected. `None` unless the store is on a
+    /// local disk.
     pub(crate) fn room_in_store(&self) -> Option<u64> {
         Some(self.store_space()?.spare)
     }
 
-    /// `None` unless the store is a directory.
+    /// Returns `None` unless the store is on a local disk.
     pub(crate) fn store_space(&self) -> Option<StoreSpace> {
         Some(store_space(self.store_disk()?.space().ok()?, self.rules().keep_free))
     }

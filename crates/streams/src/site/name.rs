@@ -1,4 +1,4 @@
-//! The names of streams and namespaces, and the table that each name stands for.
+//! Validates the names of streams and namespaces, and derives the names of tables and their folders.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -7,35 +7,36 @@ use crate::error::Error;
 /// The name of the consumer that seals a stream.
 pub const SEALER: &str = "sealer";
 
-/// What the table of a stream is called within its store.
+/// The name of a stream's table within its folder in the store.
 pub(crate) const RECORDS: &str = "records";
 
-/// A folder has only so much of its table's name before an id, because a name in a directory has 255 bytes at most.
+/// In a folder name with an id, the table name is truncated to this length, because file names are limited to 255
+/// bytes.
 const STEM_BYTES_MAX: usize = 200;
 
-/// The longest name of one of Kafka's topics.
+/// Kafka's limit for the length of a topic name.
 const NAME_BYTES_MAX: usize = 249;
 const NAMESPACE_BYTES_MAX: usize = 64;
 
-/// Returns the name of a stream's table. Some engines ignore upper and lower case, some take a dot for the end of a
-/// namespace, and all need quotes for a hyphen. So a table's name has none of these.
+/// Returns the name of a stream's table. It has no upper case, dots or hyphens: some engines ignore case, some treat a
+/// dot as a namespace separator, and all require quotes for a hyphen.
 pub fn table_of(stream: &str) -> String {
     stream.to_ascii_lowercase().replace(['.', '-'], "_")
 }
 
-/// Returns the folder for the table of a stream whose name another one has had before. No table has a hyphen, so this is not
-/// the folder of any first stream.
+/// Returns the folder for the table of a recreated stream. Table names have no hyphen, so this cannot collide with the
+/// folder of any first stream.
 pub(crate) fn later_folder(table: &str, id: &str) -> String {
     format!("{}-{id}", stem_of(table))
 }
 
-/// Returns the part of a table's name that all its folders begin with.
+/// Returns the prefix that all folders of a table share.
 pub(crate) fn stem_of(table_or_folder: &str) -> &str {
     let table = table_or_folder.split('-').next().unwrap_or_default();
     table.get(..STEM_BYTES_MAX).unwrap_or(table)
 }
 
-/// Returns the table of a folder, if the folder's name has all of it.
+/// Returns the table of a folder, or `None` if the table name may have been truncated.
 pub(crate) fn table_in(folder: &str) -> Option<&str> {
     match folder.split_once('-') {
         None => Some(folder),
@@ -43,18 +44,20 @@ pub(crate) fn table_in(folder: &str) -> Option<&str> {
     }
 }
 
-/// Returns 64 random bits as digits.
+/// Returns 64 random bits in hexadecimal.
 pub(crate) fn random_id() -> String {
     format!("{:016x}", RandomState::new().hash_one(0))
 }
 
-/// Checks that a stream can have this name. These are the names that Kafka's topics can have.
+/// Validates a stream name. The rules are those for Kafka topics.
 ///
 /// # Errors
 /// [`Error::Invalid`].
 pub fn expect_stream_name(name: &str) -> Result<(), Error> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain) && !matches!(name, "." | "..")
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(is_allowed)
+        && !matches!(name, "." | "..")
     {
         return Ok(());
     }
@@ -63,18 +66,18 @@ pub fn expect_stream_name(name: &str) -> Result<(), Error> {
     )))
 }
 
-/// Reads the name of a namespace.
+/// Parses the name of a namespace.
 ///
 /// # Errors
-/// Says which names there can be.
+/// A message that describes the valid names.
 pub fn parse_namespace(name: &str) -> Result<String, String> {
-    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    let begins_well = name.starts_with(|first: char| first.is_ascii_lowercase());
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    let starts_with_letter = name.starts_with(|first: char| first.is_ascii_lowercase());
     match name {
         "main" | "information_schema" | "pg_catalog" => {
             Err(format!("DuckDB keeps the name {name} for itself"))
         }
-        _ if begins_well && name.len() <= NAMESPACE_BYTES_MAX && name.bytes().all(is_plain) => {
+        _ if starts_with_letter && name.len() <= NAMESPACE_BYTES_MAX && name.bytes().all(is_allowed) => {
             Ok(name.to_owned())
         }
         _ => {

@@ -60,7 +60,8 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "fleet/shares/#/*-%.json",
 ]);
 
-/// Fails if a directory that no server has used has foreign entries under the names that a server needs. It writes nothing.
+/// Fails if a directory that no server has used has foreign entries under the names that a server needs. It writes
+/// nothing.
 ///
 /// # Errors
 /// [`Error::Invalid`], which names one such entry; those of the disk.
@@ -75,7 +76,8 @@ pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Erro
     }
 }
 
-/// The leftovers of a failed first start are not foreign, nor are the streams of a directory that has lost its identity.
+/// The leftovers of a failed first start are not foreign, nor are the streams of a directory that has lost its identity
+/// file.
 fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> {
     let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
     if exists(IDENTITY)? {
@@ -97,8 +99,10 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
     }
     if has_store {
         // The store may be a mount point or a symbolic link.
-        let store = if_there(Disk::open_existing(&disk.root().join(STORE)))?;
-        let entries = store.map(|store| store.list(Path::new(""))).transpose()?.unwrap_or_default();
+        let entries = match if_there(Disk::open_existing(&disk.root().join(STORE)))? {
+            Some(store) => store.list(Path::new(""))?,
+            None => Vec::new(),
+        };
         if !entries.iter().any(|entry| entry.name == "_claims" || entry.name == "_streams") {
             let others = entries.iter().filter(|entry| entry.name != "lost+found");
             foreign.extend(others.map(|entry| Path::new(STORE).join(&entry.name)));

@@ -1,4 +1,4 @@
-//! `Room`: how much the disk of the streams can still take.
+//! `DiskSpace`: tracks the free space of the data directory's disk, for backpressure on appends.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -6,13 +6,14 @@ use host::Space;
 
 use crate::output::StoreSpace;
 
-/// Appends leave a tenth of the disk free within these bounds, but a third of a tiny one. Sealing and trimming need
-/// that to make room again, and logs for their next files.
-const RESERVE_BYTES: [u64; 2] = [128 << 20, 1 << 30];
+/// Appends leave a reserve free: a tenth of the disk within these limits, but at most a third of the disk. Sealing and
+/// trimming need the reserve to free space again, and logs need it for their next files.
+const RESERVE_BYTES_MIN: u64 = 128 << 20;
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// The free bytes beyond the reserve at the last look, less those appended since.
+    /// The free bytes beyond the reserve at the last check, minus the bytes appended since.
     left: AtomicI64,
     reserve: AtomicI64,
 }
@@ -24,7 +25,11 @@ pub(crate) fn store_space(disk: Space, keep_free: u64) -> StoreSpace {
 }
 
 fn reserve_of(Space { total, .. }: Space) -> u64 {
-    (total / 10).clamp(RESERVE_BYTES[0], RESERVE_BYTES[1]).min(total / 3)
+    (total / 10).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).min(total / 3)
+}
+
+fn saturating_i64(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
 impl Default for Room {
@@ -34,22 +39,22 @@ impl Default for Room {
 }
 
 impl Room {
-    /// `keep_free` is the room that the user wants to stay free. It counts if it is more than the reserve.
+    /// Records a new measurement. `keep_free` (`--keep-free`) replaces the reserve if it is larger.
     pub(crate) fn note(&self, space: Space, keep_free: u64) {
-        let [free, reserve, keep_free] =
-            [space.free, reserve_of(space), keep_free].map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+        let reserve = saturating_i64(reserve_of(space));
+        let available = saturating_i64(space.free) - reserve.max(saturating_i64(keep_free));
         self.reserve.store(reserve, Ordering::Relaxed);
-        self.left.store(free - reserve.max(keep_free), Ordering::Relaxed);
+        self.left.store(available, Ordering::Relaxed);
     }
 
-    /// Takes room for an append, and returns whether there was some.
+    /// Reserves space for an append. Returns false if there is not enough.
     pub(crate) fn take(&self, bytes: usize) -> bool {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let less = |left: i64| (left >= bytes).then(|| left - bytes);
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+        let subtract = |available: i64| (available >= bytes).then(|| available - bytes);
+        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
     }
 
-    /// Returns whether sealed records should leave the logs early.
+    /// Returns whether space is low enough that sealed records should be trimmed from the logs early.
     pub(crate) fn is_short(&self) -> bool {
         self.left.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! `Rules`: what holds for all named streams, unless one has a setting of its own.
+//! `StreamDefaults`: the server-wide settings for named streams. A stream's own settings override them.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,47 +8,50 @@ use sealer::Expiry;
 use crate::log::keep::Keep;
 use crate::site::name::{expect_stream_name, table_of};
 
-/// The rules for all named streams. They can change while the streams run.
+/// The server-wide settings for named streams. They can be reloaded at run time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// How long a record waits at most until it is sealed.
+    /// The seal interval: the longest time that a record stays unsealed.
     pub seal_after: Duration,
-    /// The bounds for the sealed records that the logs keep.
+    /// Log retention: the limits for the sealed records that stay in each log.
     pub keep: Vec<Keep>,
-    /// How long dead files stay for the queries that are running.
+    /// The grace period for which dead files are kept, so that running queries can finish.
     pub grace: Duration,
-    /// When rows expire.
+    /// Table retention: when rows expire.
     pub expire: Vec<Expire>,
-    /// A group of readers is removed when it has been idle for this long.
+    /// A consumer group is removed after being idle for this long.
     pub group_expiry: Duration,
-    /// How many streams there can be.
+    /// The limit on the number of streams.
     pub streams_max: usize,
-    /// Appends and pins leave at least so many bytes of a disk free.
+    /// Appends and pins (type overrides) leave at least this many bytes of a disk free.
     pub keep_free: u64,
 }
 
-/// A bound for the rows of all streams, or of one. A stream with bounds of its own has no others.
+/// One `--expire` rule: a retention limit for the rows of all streams, or of one stream. The rules for a stream replace
+/// the general ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expire {
-    /// The table of the stream.
+    /// The table that the rule applies to. `None` for all streams.
     table: Option<String>,
     /// `None` keeps all rows.
     bound: Option<Expiry>,
 }
 
 impl Expire {
-    /// Reads `30d`, `1TiB` or `never`, each also after `NAME=`.
+    /// Parses `30d`, `1TiB` or `never`, each with an optional prefix `NAME=`.
     ///
     /// # Errors
-    /// Says how to write it.
+    /// A message that describes the syntax.
     pub fn parse(text: &str) -> Result<Expire, String> {
-        let (name, bound) =
-            text.split_once('=').map_or((None, text), |(name, bound)| (Some(name.trim()), bound));
-        name.map_or(Ok(()), expect_stream_name).map_err(|error| error.to_string())?;
-        Ok(Expire { table: name.map(table_of), bound: Expiry::parse(bound)? })
+        let Some((name, limit)) = text.split_once('=') else {
+            return Ok(Expire { table: None, bound: Expiry::parse(text)? });
+        };
+        let name = name.trim();
+        expect_stream_name(name).map_err(|error| error.to_string())?;
+        Ok(Expire { table: Some(table_of(name)), bound: Expiry::parse(limit)? })
     }
 
-    /// Returns the table that it is for, or `None` if it is for all.
+    /// Returns the table that the rule applies to, or `None` if it applies to all streams.
     pub fn table(&self) -> Option<&str> {
         self.table.as_deref()
     }
@@ -56,36 +59,39 @@ impl Expire {
 
 impl fmt::Display for Expire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.table.iter().try_for_each(|table| write!(f, "{table}="))?;
+        if let Some(table) = &self.table {
+            write!(f, "{table}=")?;
+        }
         match &self.bound {
-            Some(bound) => bound.fmt(f),
+            Some(limit) => limit.fmt(f),
             None => f.write_str("never"),
         }
     }
 }
 
 impl Rules {
-    /// Checks that no stream is told both to keep all rows and to let some expire.
+    /// Checks that no stream has both `never` and a retention limit.
     ///
     /// # Errors
-    /// Names the contradiction.
+    /// A message that names the conflict.
     pub fn check(&self) -> Result<(), String> {
-        let has_bound = |never: &&Expire| {
-            self.expire.iter().any(|other| other.table == never.table && other.bound.is_some())
-        };
-        let found = self.expire.iter().filter(|rule| rule.bound.is_none()).find(has_bound);
-        found.map_or(Ok(()), |rule| {
-            Err(format!(
-                "--expire has both `never` and a bound for {}",
-                rule.table().unwrap_or("all streams")
-            ))
-        })
+        for rule in self.expire.iter().filter(|rule| rule.bound.is_none()) {
+            if self.expire.iter().any(|other| other.table == rule.table && other.bound.is_some()) {
+                return Err(format!(
+                    "--expire has both `never` and a bound for {}",
+                    rule.table().unwrap_or("all streams")
+                ));
+            }
+        }
+        Ok(())
     }
 
-    /// Returns the bounds for one table, or for all with `None`. `None` if no rule is for it.
+    /// Returns the retention limits for one table, or the general limits if `table` is `None`. Returns `None` if no
+    /// rule applies, and an empty list for `never`.
     pub(crate) fn bounds_of(&self, table: Option<&str>) -> Option<Vec<Expiry>> {
-        let mut own = self.expire.iter().filter(|rule| rule.table() == table).peekable();
-        own.peek().is_some().then(|| own.filter_map(|rule| rule.bound).collect())
+        let mut matching = self.expire.iter().filter(|rule| rule.table() == table).peekable();
+        matching.peek()?;
+        Some(matching.filter_map(|rule| rule.bound).collect())
     }
 }
 
@@ -106,15 +112,18 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_stream_with_bounds_of_its_own_has_no_others() {
-        let all = rules(&["1d", "1KiB", "Web-Logs=2KiB", "orders=never"]);
+    fn a_stream_with_its_own_limits_has_no_others() {
+        let defaults = rules(&["1d", "1KiB", "Web-Logs=2KiB", "orders=never"]);
         assert_eq!(
-            all.bounds_of(None).unwrap(),
+            defaults.bounds_of(None).unwrap(),
             [Expiry::Age(Duration::from_hours(24)), Expiry::Bytes(1024)]
         );
-        assert_eq!(all.bounds_of(Some("web_logs")).unwrap(), [Expiry::Bytes(2048)]);
-        assert_eq!((all.bounds_of(Some("orders")), all.bounds_of(Some("clicks"))), (Some(Vec::new()), None));
-        assert!(all.check().is_ok());
+        assert_eq!(defaults.bounds_of(Some("web_logs")).unwrap(), [Expiry::Bytes(2048)]);
+        assert_eq!(
+            (defaults.bounds_of(Some("orders")), defaults.bounds_of(Some("clicks"))),
+            (Some(Vec::new()), None)
+        );
+        assert!(defaults.check().is_ok());
         assert!(rules(&["a=never", "a=1d"]).check().is_err() && Expire::parse("=1d").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `Setting`: what a person can set for one stream. `InForce`: what follows from that and from the rules for all. Pure.
+//! `Setting`: a per-stream setting. `EffectiveSettings`: a stream's settings combined with the server's defaults. Pure.
 
 use std::time::Duration;
 
@@ -18,52 +18,55 @@ pub(crate) const PARTITIONS: &str = "partitions";
 const CLEANUP_POLICY: &str = "cleanup-policy";
 const BATCH_BYTES: &str = "batch-bytes";
 
-/// The bound that an option of some run has given to this stream alone. No person can set it.
+/// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
+/// set it.
 const EXPIRE_BY_OPTION: &str = "expire-by-option";
 
-/// The value that takes a setting back.
+/// The value that resets a setting to the server's default.
 const DEFAULT: &str = "default";
 
-/// A setting with a value that can be read.
+/// A stream setting with a validated value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub(crate) name: &'static str,
-    /// As it was typed. `None` leaves the stream to the rules for all.
+    /// The value as the user wrote it. `None` resets the setting to the server's default.
     text: Option<String>,
 }
 
-/// The settings of one stream as they count now.
+/// The settings that currently apply to one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InForce {
-    /// Its grace, and when its rows expire.
+    /// The table's retention, and the grace period for its dead files.
     pub upkeep: Upkeep,
-    /// The bounds for the sealed records that its log keeps.
+    /// Log retention: the limits for the sealed records that stay in the log.
     pub keep: Vec<Keep>,
-    /// How long a record waits at most until it is sealed.
+    /// The seal interval: the longest time that a record stays unsealed.
     pub seal_after: Duration,
-    /// Whether its own setting says that its log keeps all records, so that a short disk takes none.
+    /// Whether the stream's own settings keep all records in the log. The log is then not trimmed even if disk space is
+    /// low.
     pub is_kept_for_ever: bool,
-    /// How many partitions Kafka's clients see.
+    /// The number of partitions that Kafka clients see.
     pub partitions: u32,
-    /// What they expect of its log.
+    /// Kafka's `cleanup.policy`.
     pub cleanup: Cleanup,
-    /// The most bytes of a batch of theirs, if it has such a bound.
+    /// The size limit for a Kafka record batch, if the stream has one.
     pub batch_bytes_max: Option<u64>,
-    /// The same for people. A setting that only Kafka's clients notice is there only if the stream stores it.
+    /// The settings formatted for display. Kafka-only settings are included only if the stream has set them.
     pub shown: Vec<Shown>,
-    /// The bound that an earlier run has given to it, if no rows expire because that bound is missing.
+    /// If retention is suspended because a per-stream `--expire` option has gone missing, the limit which that option
+    /// had set.
     pub missed_bound: Option<String>,
 }
 
-/// What Kafka's clients expect of a log. No record is removed for its key.
+/// Kafka's `cleanup.policy`. Loghold never compacts a log by key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cleanup {
-    /// Old records may leave it.
+    /// Old records may be deleted from the log.
     Delete,
-    /// Every record stays in it.
+    /// Every record stays in the log.
     Compact,
-    /// Records leave it by the bounds of `keep` alone.
+    /// Records are deleted from the log only by the limits of `keep`.
     Both,
 }
 
@@ -77,7 +80,7 @@ impl Cleanup {
         }
     }
 
-    /// Returns it as it is typed.
+    /// Returns the policy as users write it.
     pub fn name(self) -> &'static str {
         match self {
             Cleanup::Delete => "delete",
@@ -87,29 +90,29 @@ impl Cleanup {
     }
 }
 
-/// A setting for people.
+/// A setting formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// Its name.
+    /// The name of the setting.
     pub name: &'static str,
-    /// The value that counts.
+    /// The effective value.
     pub value: String,
-    /// Where that comes from.
+    /// Where the effective value comes from.
     pub source: Source,
-    /// The value that the stream stores, even if another one counts.
+    /// The stream's own value, even if it is overridden.
     pub stored: Option<String>,
 }
 
 /// Where the value of a setting comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The rules for all streams.
+    /// The server's default.
     Default,
-    /// The stream stores it.
+    /// The stream's own setting.
     Stream,
-    /// An option of this run that names the stream.
+    /// A server option that names this stream.
     Option,
-    /// Nothing expires until a person has decided.
+    /// Retention is suspended until an operator sets it explicitly.
     Held,
 }
 
@@ -117,42 +120,43 @@ impl Setting {
     /// The names of all settings.
     pub const NAMES: [&str; 6] = [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES];
 
-    /// Reads a setting. Several bounds are separated by commas, and `default` takes the setting back.
+    /// Parses a setting. Several limits are separated by commas, and `default` resets the setting.
     ///
     /// # Errors
-    /// Says how to write it.
+    /// A message that describes the valid names or values.
     pub fn parse(name: &str, text: &str) -> Result<Setting, String> {
-        let (typed, text) = (name.trim().replace('_', "-"), text.trim());
-        let name = Setting::NAMES.into_iter().find(|known| *known == typed);
-        let name = name
-            .ok_or_else(|| format!("a stream has no setting {typed:?}, but {}", Setting::NAMES.join(", ")))?;
+        let requested = name.trim().replace('_', "-");
+        let text = text.trim();
+        let Some(name) = Setting::NAMES.into_iter().find(|name| *name == requested) else {
+            return Err(format!("a stream has no setting {requested:?}, but {}", Setting::NAMES.join(", ")));
+        };
         if text == DEFAULT {
             return Ok(Setting { name, text: None });
         }
-        check(name, text).map_err(|why| format!("{name} cannot be {text:?}: {why}"))?;
+        check(name, text).map_err(|reason| format!("{name} cannot be {text:?}: {reason}"))?;
         Ok(Setting { name, text: Some(text.to_owned()) })
     }
 
-    /// Returns its name.
+    /// Returns the name of the setting.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Returns its value as [`Setting::parse`] reads it.
+    /// Returns the value in the form that [`Setting::parse`] accepts.
     pub fn value(&self) -> &str {
         self.text.as_deref().unwrap_or(DEFAULT)
     }
 
-    pub(crate) fn apply(&self, card: &mut Card, now_ms: u64) {
-        card.set(self.name, self.text.clone(), now_ms);
-        // A person has now said what holds without the option.
-        if self.name == EXPIRE && card.setting(EXPIRE_BY_OPTION).is_some() {
-            card.set(EXPIRE_BY_OPTION, None, now_ms);
+    pub(crate) fn apply(&self, metadata: &mut Card, now_ms: u64) {
+        metadata.set(self.name, self.text.clone(), now_ms);
+        // The operator has now chosen a retention explicitly, so a missing option no longer suspends it.
+        if self.name == EXPIRE && metadata.setting(EXPIRE_BY_OPTION).is_some() {
+            metadata.set(EXPIRE_BY_OPTION, None, now_ms);
         }
     }
 }
 
-/// Checks a value that is typed or stored.
+/// Validates the value of a setting, whether it comes from a user or from stored metadata.
 pub(crate) fn check(name: &str, text: &str) -> Result<(), String> {
     match name {
         EXPIRE | EXPIRE_BY_OPTION => bounds(text).map(drop),
@@ -165,10 +169,10 @@ pub(crate) fn check(name: &str, text: &str) -> Result<(), String> {
     }
 }
 
-/// Reads the number of a topic's partitions.
+/// Parses the partition count of a topic.
 ///
 /// # Errors
-/// Says which numbers there can be.
+/// A message that gives the valid range.
 pub fn parse_partitions(text: &str) -> Result<u32, String> {
     text.parse()
         .ok()
@@ -176,134 +180,158 @@ pub fn parse_partitions(text: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("a topic has 1 to {PARTITIONS_MAX} partitions"))
 }
 
-/// Writes down the bound that an option gives to a stream, so that a later run notices if it is missing.
-pub(crate) fn remember_option(card: &mut Card, rules: &Rules, now_ms: u64) {
-    if let Some(bounds) = rules.bounds_of(Some(&table_of(&card.name))) {
-        remember(card, &bounds, now_ms);
+/// Records the retention limit that an option gives this stream, so that a later run notices if the option is missing.
+pub(crate) fn remember_option(metadata: &mut Card, defaults: &Rules, now_ms: u64) {
+    if let Some(limits) = defaults.bounds_of(Some(&table_of(&metadata.name))) {
+        remember(metadata, &limits, now_ms);
     }
 }
 
-/// Takes the bounds that a table has had for its own, if nobody knows them and the general ones would remove more.
-pub(crate) fn remember_if_looser(card: &mut Card, had: Vec<Expiry>, rules: &Rules, now_ms: u64) {
-    let (mut before, now) = (Upkeep::default(), InForce::of(card, rules));
-    before.expire = had;
-    let is_general = now.shown.iter().any(|shown| (shown.name, shown.source) == (EXPIRE, Source::Default));
-    if is_general && now.upkeep.is_stricter_than(&before) {
-        remember(card, &before.expire, now_ms);
+/// Records the limits that the table had before, if the stream now falls back to a default that would delete more rows.
+pub(crate) fn remember_if_looser(
+    metadata: &mut Card,
+    previous_limits: Vec<Expiry>,
+    defaults: &Rules,
+    now_ms: u64,
+) {
+    let mut previous = Upkeep::default();
+    previous.expire = previous_limits;
+    let current = InForce::of(metadata, defaults);
+    let uses_default = current.shown.iter().any(|view| view.name == EXPIRE && view.source == Source::Default);
+    if uses_default && current.upkeep.is_stricter_than(&previous) {
+        remember(metadata, &previous.expire, now_ms);
     }
 }
 
-fn remember(card: &mut Card, bounds: &[Expiry], now_ms: u64) {
-    let exact = |bound: &Expiry| match bound {
+fn remember(metadata: &mut Card, limits: &[Expiry], now_ms: u64) {
+    let format_exactly = |limit: &Expiry| match limit {
         Expiry::Age(age) if age.subsec_nanos() > 0 => format!("{}ms", age.as_millis().max(1)),
         Expiry::Age(age) if age.as_secs() % 86_400 == 0 => format!("{}d", age.as_secs() / 86_400),
         Expiry::Age(age) => format!("{}s", age.as_secs()),
         Expiry::Bytes(bytes) => format!("{bytes}B"),
         _ => "never".to_owned(),
     };
-    let text = listed(bounds.iter().map(exact), "never");
-    if card.setting(EXPIRE_BY_OPTION) != Some(&text) {
-        card.set(EXPIRE_BY_OPTION, Some(text), now_ms);
+    let text = listed(limits.iter().map(format_exactly), "never");
+    if metadata.setting(EXPIRE_BY_OPTION) != Some(&text) {
+        metadata.set(EXPIRE_BY_OPTION, Some(text), now_ms);
     }
 }
 
 impl InForce {
-    pub(crate) fn of(card: &Card, rules: &Rules) -> InForce {
-        let upkeep = |expire| {
-            let mut upkeep = Upkeep::default();
-            (upkeep.grace, upkeep.expire) = (rules.grace, expire);
-            upkeep
-        };
-        let stored = |name| card.setting(name).and_then(|text| bounds(text).ok()).map(upkeep);
-        let general = upkeep(rules.bounds_of(None).unwrap_or_default());
-        let (upkeep, source) = match (rules.bounds_of(Some(&table_of(&card.name))), stored(EXPIRE)) {
-            (Some(of_option), _) => (upkeep(of_option), Source::Option),
-            (None, Some(own)) => (own, Source::Stream),
-            _ if stored(EXPIRE_BY_OPTION).is_some_and(|missed| general.is_stricter_than(&missed)) => {
-                (upkeep(Vec::new()), Source::Held)
-            }
-            _ => (general, Source::Default),
-        };
-        let cleanup = card
-            .setting(CLEANUP_POLICY)
-            .and_then(|text| Cleanup::parse(text).ok())
-            .unwrap_or(Cleanup::Delete);
-        let own_keep = if cleanup == Cleanup::Compact { Some("all") } else { card.setting(KEEP) }
-            .and_then(|text| keep(text).ok());
-        let is_kept_for_ever = own_keep.iter().flatten().any(Keep::is_all);
-        let keep = own_keep.unwrap_or_else(|| rules.keep.clone());
-        let seal_after =
-            card.setting(SEAL_AFTER).and_then(|text| parse_duration(text).ok()).unwrap_or(rules.seal_after);
-        let shown = |name, otherwise: String, source: Option<Source>| {
-            let stored = card.setting(name).map(str::to_owned);
-            let source = source.unwrap_or(if stored.is_some() { Source::Stream } else { Source::Default });
-            Shown {
-                name,
-                value: stored.clone().filter(|_| source == Source::Stream).unwrap_or(otherwise),
-                source,
-                stored,
-            }
-        };
-        let of_topic =
-            [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES].into_iter().filter(|name| card.setting(name).is_some());
-        let of_topic: Vec<Shown> = of_topic.map(|name| shown(name, String::new(), None)).collect();
-        let mut shown = vec![
-            shown(EXPIRE, listed(upkeep.expire.iter().map(ToString::to_string), "never"), Some(source)),
-            shown(KEEP, listed(keep.iter().map(ToString::to_string), "all"), None),
-            shown(SEAL_AFTER, show_duration(seal_after).replace(" 00s", "").replace(" 00m", ""), None),
-        ];
-        for overruled in shown.iter_mut().filter(|shown| shown.name == KEEP && cleanup == Cleanup::Compact) {
-            (overruled.value, overruled.source) = ("all".to_owned(), Source::Stream);
+    pub(crate) fn of(metadata: &Card, defaults: &Rules) -> InForce {
+        let (maintenance, retention_source) = table_retention(metadata, defaults);
+        let cleanup = parse_stored(metadata, CLEANUP_POLICY, Cleanup::parse).unwrap_or(Cleanup::Delete);
+        let own_log_retention =
+            if cleanup == Cleanup::Compact { keep("all").ok() } else { parse_stored(metadata, KEEP, keep) };
+        let keeps_all = own_log_retention.as_ref().is_some_and(|limits| limits.iter().any(Keep::is_all));
+        let log_retention = own_log_retention.unwrap_or_else(|| defaults.keep.clone());
+        let seal_after = parse_stored(metadata, SEAL_AFTER, parse_duration).unwrap_or(defaults.seal_after);
+
+        let retention_text = listed(maintenance.expire.iter().map(ToString::to_string), "never");
+        let mut expire_view = view_of(metadata, EXPIRE, retention_text.clone());
+        expire_view.source = retention_source;
+        if retention_source != Source::Stream {
+            expire_view.value = retention_text;
         }
-        shown.extend(of_topic);
-        let partitions = card.setting(PARTITIONS).and_then(|text| parse_partitions(text).ok()).unwrap_or(1);
-        let batch_bytes_max = card.setting(BATCH_BYTES).and_then(|text| parse_bytes(text).ok());
-        let missed_bound =
-            card.setting(EXPIRE_BY_OPTION).filter(|_| source == Source::Held).map(str::to_owned);
+        let mut keep_view =
+            view_of(metadata, KEEP, listed(log_retention.iter().map(ToString::to_string), "all"));
+        if cleanup == Cleanup::Compact {
+            "all".clone_into(&mut keep_view.value);
+            keep_view.source = Source::Stream;
+        }
+        let seal_after_text = show_duration(seal_after).replace(" 00s", "").replace(" 00m", "");
+        let mut views = vec![expire_view, keep_view, view_of(metadata, SEAL_AFTER, seal_after_text)];
+        for name in [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES] {
+            if metadata.setting(name).is_some() {
+                views.push(view_of(metadata, name, String::new()));
+            }
+        }
+
+        let missing_limit =
+            if retention_source == Source::Held { metadata.setting(EXPIRE_BY_OPTION) } else { None };
         InForce {
-            upkeep,
-            keep,
+            upkeep: maintenance,
+            keep: log_retention,
             seal_after,
-            is_kept_for_ever,
-            partitions,
+            is_kept_for_ever: keeps_all,
+            partitions: parse_stored(metadata, PARTITIONS, parse_partitions).unwrap_or(1),
             cleanup,
-            batch_bytes_max,
-            shown,
-            missed_bound,
+            batch_bytes_max: parse_stored(metadata, BATCH_BYTES, parse_bytes),
+            shown: views,
+            missed_bound: missing_limit.map(str::to_owned),
         }
     }
 
-    /// Returns the same as it would be in a run whose options name no stream.
-    pub(crate) fn without_options(card: &Card, rules: &Rules) -> InForce {
-        let mut rules = rules.clone();
-        rules.expire.retain(|rule| rule.table().is_none());
-        InForce::of(card, &rules)
+    /// Returns the settings that would apply if no server option named this stream.
+    pub(crate) fn without_options(metadata: &Card, defaults: &Rules) -> InForce {
+        let mut defaults = defaults.clone();
+        defaults.expire.retain(|rule| rule.table().is_none());
+        InForce::of(metadata, &defaults)
     }
 }
 
-/// Lets a stream keep its rows until a person has decided, because nobody knows its own bound any more.
-pub(crate) fn doubt_bound(card: &mut Card, now_ms: u64) {
-    card.set(EXPIRE_BY_OPTION, Some("never".to_owned()), now_ms);
+/// Resolves a table's retention. An option that names the stream comes first, then the stream's own setting, and then
+/// the default. If an earlier run had such an option and the default would delete more rows, retention is suspended.
+fn table_retention(metadata: &Card, defaults: &Rules) -> (Upkeep, Source) {
+    let with_limits = |limits| {
+        let mut maintenance = Upkeep::default();
+        maintenance.grace = defaults.grace;
+        maintenance.expire = limits;
+        maintenance
+    };
+    if let Some(limits) = defaults.bounds_of(Some(&table_of(&metadata.name))) {
+        return (with_limits(limits), Source::Option);
+    }
+    if let Some(limits) = parse_stored(metadata, EXPIRE, bounds) {
+        return (with_limits(limits), Source::Stream);
+    }
+    let general = with_limits(defaults.bounds_of(None).unwrap_or_default());
+    if let Some(remembered) = parse_stored(metadata, EXPIRE_BY_OPTION, bounds)
+        && general.is_stricter_than(&with_limits(remembered))
+    {
+        return (with_limits(Vec::new()), Source::Held);
+    }
+    (general, Source::Default)
+}
+
+fn parse_stored<T>(metadata: &Card, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+    parse(metadata.setting(name)?).ok()
+}
+
+/// Formats a setting: the stream's own value if it has one, and otherwise `default_value`.
+fn view_of(metadata: &Card, name: &'static str, default_value: String) -> Shown {
+    match metadata.setting(name) {
+        Some(text) => {
+            Shown { name, value: text.to_owned(), source: Source::Stream, stored: Some(text.to_owned()) }
+        }
+        None => Shown { name, value: default_value, source: Source::Default, stored: None },
+    }
+}
+
+/// Suspends retention until an operator sets it explicitly, because the stream's own limit has been lost.
+pub(crate) fn doubt_bound(metadata: &mut Card, now_ms: u64) {
+    metadata.set(EXPIRE_BY_OPTION, Some("never".to_owned()), now_ms);
 }
 
 fn bounds(text: &str) -> Result<Vec<Expiry>, String> {
-    let all = text.split(',').map(Expiry::parse).collect::<Result<Vec<_>, _>>()?;
-    if all.len() > 1 && all.contains(&None) {
+    let limits = text.split(',').map(Expiry::parse).collect::<Result<Vec<_>, _>>()?;
+    if limits.len() > 1 && limits.contains(&None) {
         return Err("`never` contradicts a bound".to_owned());
     }
-    Ok(all.into_iter().flatten().collect())
+    Ok(limits.into_iter().flatten().collect())
 }
 
 fn keep(text: &str) -> Result<Vec<Keep>, String> {
-    let all = text.split(',').map(Keep::parse).collect::<Result<Vec<_>, _>>()?;
-    if all.len() > 1 && all.iter().any(Keep::is_all) {
+    let limits = text.split(',').map(Keep::parse).collect::<Result<Vec<_>, _>>()?;
+    if limits.len() > 1 && limits.iter().any(Keep::is_all) {
         return Err("`all` contradicts a bound".to_owned());
     }
-    Ok(all)
+    Ok(limits)
 }
 
-fn listed(texts: impl Iterator<Item = String>, none: &str) -> String {
-    Some(texts.collect::<Vec<_>>().join(",")).filter(|all| !all.is_empty()).unwrap_or_else(|| none.to_owned())
+fn listed(items: impl Iterator<Item = String>, if_empty: &str) -> String {
+    let joined = items.collect::<Vec<_>>().join(",");
+    if joined.is_empty() { if_empty.to_owned() } else { joined }
 }
 
 #[cfg(test)]
@@ -311,36 +339,41 @@ mod tests {
     use super::*;
     use crate::site::rules::tests::rules;
 
-    /// Starts a run with these options, and returns where the stream's bound comes from, and how many it has.
-    fn run(card: &mut Card, expire: &[&str]) -> (Source, usize) {
-        remember_option(card, &rules(expire), 1);
-        let in_force = InForce::of(&Card::decode(&card.encode()).unwrap(), &rules(expire));
-        (in_force.shown[0].source, in_force.upkeep.expire.len())
+    /// Simulates a start with these `--expire` options. Returns the source of the stream's retention, and its number of
+    /// limits.
+    fn run(metadata: &mut Card, expire: &[&str]) -> (Source, usize) {
+        remember_option(metadata, &rules(expire), 1);
+        let effective = InForce::of(&Card::decode(&metadata.encode()).unwrap(), &rules(expire));
+        (effective.shown[0].source, effective.upkeep.expire.len())
     }
 
     #[test]
-    fn a_bound_that_goes_missing_gives_way_to_no_stricter_one_until_a_person_decides() {
-        let card = &mut Card::new("orders", 1);
-        assert_eq!(run(card, &["30d"]), (Source::Default, 1));
-        assert_eq!(run(card, &["30d", "orders=90d", "orders=1GiB"]), (Source::Option, 2));
-        assert_eq!(run(card, &["30d", "order=90d"]), (Source::Held, 0));
-        assert_eq!(run(card, &["100d"]), (Source::Default, 1));
-        assert_eq!(run(card, &["100d", "1MiB"]), (Source::Held, 0), "a run between does not make it forget");
-        Setting::parse("expire", "default").unwrap().apply(card, 1);
-        assert_eq!(run(card, &["30d"]), (Source::Default, 1));
+    fn a_missing_limit_is_not_replaced_by_a_stricter_one_until_an_operator_decides() {
+        let metadata = &mut Card::new("orders", 1);
+        assert_eq!(run(metadata, &["30d"]), (Source::Default, 1));
+        assert_eq!(run(metadata, &["30d", "orders=90d", "orders=1GiB"]), (Source::Option, 2));
+        assert_eq!(run(metadata, &["30d", "order=90d"]), (Source::Held, 0));
+        assert_eq!(run(metadata, &["100d"]), (Source::Default, 1));
+        assert_eq!(
+            run(metadata, &["100d", "1MiB"]),
+            (Source::Held, 0),
+            "a run between does not make it forget"
+        );
+        Setting::parse("expire", "default").unwrap().apply(metadata, 1);
+        assert_eq!(run(metadata, &["30d"]), (Source::Default, 1));
     }
 
     #[test]
-    fn a_stored_bound_counts_before_the_general_one_and_after_an_option_that_names_the_stream() {
-        let card = &mut Card::new("orders", 1);
-        Setting::parse("expire", "never").unwrap().apply(card, 1);
-        assert_eq!(run(card, &["1s"]), (Source::Stream, 0));
-        assert_eq!(run(card, &["orders=1500ms"]), (Source::Option, 1));
-        assert_eq!(run(card, &["1s"]), (Source::Stream, 0));
+    fn a_stored_limit_overrides_the_default_but_not_an_option_that_names_the_stream() {
+        let metadata = &mut Card::new("orders", 1);
+        Setting::parse("expire", "never").unwrap().apply(metadata, 1);
+        assert_eq!(run(metadata, &["1s"]), (Source::Stream, 0));
+        assert_eq!(run(metadata, &["orders=1500ms"]), (Source::Option, 1));
+        assert_eq!(run(metadata, &["1s"]), (Source::Stream, 0));
     }
 
     #[test]
-    fn a_value_that_could_mean_two_things_is_refused() {
+    fn an_ambiguous_value_is_rejected() {
         for (name, text) in
             [("expire", "30"), ("expire", "never,1d"), ("expire", ""), ("keep", "all,1d"), ("expiry", "1d")]
         {

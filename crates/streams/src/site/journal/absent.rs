@@ -1,4 +1,4 @@
-//! Fetches the old files of a log from the journal, when somebody reads their records.
+//! Lazy restore: fetches the old data files of a log from the journal when a reader first needs their records.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,73 +13,93 @@ use crate::site::dir::STREAMS;
 use crate::site::journal::image::Image;
 use crate::site::journal::shelf::Shelf;
 
-/// The files of all logs of an image.
+/// Access to the data files of all logs in the journal's image.
 #[derive(Clone, Debug)]
 pub(crate) struct OldFiles {
-    pub(super) shelf: Shelf,
-    pub(super) image: Arc<Mutex<Image>>,
-    /// Held while an extent is in memory, so that many consumers take no more than one.
-    pub(super) turn: Arc<Mutex<()>>,
-    /// The files whose last fetch has met a damaged object, by their folders and numbers.
-    pub(super) damaged: Arc<Mutex<BTreeMap<(String, u64), Damage>>>,
+    shelf: Shelf,
+    image: Arc<Mutex<Image>>,
+    /// Held while an extent is in memory, so that concurrent readers together buffer only one extent.
+    turn: Arc<Mutex<()>>,
+    /// The files whose last fetch failed on a damaged object.
+    damaged: Arc<Mutex<BTreeMap<FileKey, Damage>>>,
 }
 
-/// The head of a file, which tells it from one of a later stream with the same folder, and what is wrong with it.
-type Damage = (Vec<u8>, Error);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct FileKey {
+    folder: String,
+    number: u64,
+}
 
+#[derive(Clone, Debug)]
+struct Damage {
+    /// The first bytes of the file, which distinguish it from a file of a later stream in the same folder.
+    head: Vec<u8>,
+    error: Error,
+}
+
+/// Fetches the data files of one log.
 #[derive(Debug)]
-struct OfLog(OldFiles, String);
+struct OfLog {
+    files: OldFiles,
+    folder: String,
+}
 
 impl OldFiles {
-    /// Reads the journal of a daemon that may be running.
-    pub(crate) fn read(store: &Store, namespace: &str) -> Result<OldFiles, Error> {
-        let shelf = Shelf::new(store, namespace, 1)?;
-        let after = shelf.list()?.base().map_or(0, |base| base.place().0) + 1;
-        let image = shelf.read(after, &|| ())?.unwrap_or_default().image;
-        Ok(OldFiles {
-            shelf,
-            image: Arc::new(Mutex::new(image)),
-            turn: Arc::default(),
-            damaged: Arc::default(),
-        })
+    pub(super) fn new(store: Shelf, image: Arc<Mutex<Image>>) -> OldFiles {
+        OldFiles { shelf: store, image, turn: Arc::default(), damaged: Arc::default() }
     }
 
-    /// Says which damage a reader has met in a file that its log still has. It waits for nothing.
+    /// Loads the journal without claiming the namespace, for a backup. The owner may be running.
+    pub(crate) fn read(store: &Store, namespace: &str) -> Result<OldFiles, Error> {
+        let store = Shelf::new(store, namespace, 1)?;
+        let next_claim = store.list()?.base_claim() + 1;
+        let journal = store.read(next_claim, &|| ())?.unwrap_or_default();
+        Ok(OldFiles::new(store, Arc::new(Mutex::new(journal.image))))
+    }
+
+    /// Describes a failed fetch of a damaged file, if the file is still part of its log. Does not block.
     pub(super) fn damage(&self) -> Option<String> {
         let damaged = locked(&self.damaged).clone();
-        let is_kept = |(folder, number): &(String, u64), head: &[u8]| {
+        for (FileKey { folder, number }, Damage { head, error }) in damaged {
             let image = locked(&self.image);
-            image.log(folder).and_then(|log| log.files.get(number)).is_some_and(|file| file.head.0 == head)
-        };
-        let ((folder, _), (_, error)) = damaged.iter().find(|(file, (head, _))| is_kept(file, head))?;
-        Some(format!("old records of {folder} cannot be fetched from the bucket: {error}"))
+            let file = image.log(&folder).and_then(|log| log.files.get(&number));
+            if file.is_some_and(|file| file.head.0 == head) {
+                return Some(format!("old records of {folder} cannot be fetched from the bucket: {error}"));
+            }
+        }
+        None
     }
 
     pub(crate) fn of(&self, table: &str) -> Arc<dyn AbsentFiles> {
-        Arc::new(OfLog(self.clone(), format!("{STREAMS}/{table}")))
+        Arc::new(OfLog { files: self.clone(), folder: format!("{STREAMS}/{table}") })
     }
 }
 
 impl AbsentFiles for OfLog {
     fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()> {
-        let OfLog(OldFiles { shelf, image, turn, damaged }, folder) = self;
-        let file = locked(image).log(folder).and_then(|log| log.files.get(&number).cloned());
-        let unknown = || {
-            io::Error::other(
+        let files = &self.files;
+        let file = locked(&files.image).log(&self.folder).and_then(|log| log.files.get(&number).cloned());
+        let Some(file) = file.filter(|file| file.head.0 == head) else {
+            return Err(io::Error::other(
                 "old records are only in the journal, which has not been read yet or has lost them",
-            )
+            ));
         };
-        for extent in file.filter(|file| file.head.0 == head).ok_or_else(unknown)?.extents {
-            let _turn = locked(turn);
-            let failed = |error: Error| {
-                if matches!(error, Error::Tables(sealer::Error::Damaged { .. })) {
-                    locked(damaged).insert((folder.clone(), number), (head.to_vec(), error.clone()));
+        let key = FileKey { folder: self.folder.clone(), number };
+        for extent in file.extents {
+            let _buffer_guard = locked(&files.turn);
+            match files.shelf.get_extent(extent) {
+                Ok(bytes) => into.write_all(&bytes)?,
+                Err(error) => {
+                    if matches!(error, Error::Tables(sealer::Error::Damaged { .. })) {
+                        let damage = Damage { head: head.to_vec(), error: error.clone() };
+                        locked(&files.damaged).insert(key, damage);
+                    }
+                    let message = format!("old records cannot be fetched from the bucket: {error}");
+                    return Err(io::Error::other(message));
                 }
-                io::Error::other(format!("old records cannot be fetched from the bucket: {error}"))
-            };
-            into.write_all(&shelf.get_extent(extent).map_err(failed)?)?;
+            }
         }
-        locked(damaged).remove(&(folder.clone(), number));
+        locked(&files.damaged).remove(&key);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
-//! `Capture`: finds out how a directory differs from its image.
+//! `Capture`: the difference between the data directory and its image in the journal.
 //!
-//! The small files of a stream are read before its log is cut. So whatever they say about records is true of those in the cut.
+//! A stream's small files are read before its log is *cut* (synced, and its durable bytes listed). So every record that
+//! those files refer to is included in the cut.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,127 +15,140 @@ use crate::error::Error;
 use crate::log::copied::Version;
 use crate::log::stream_log::StreamLog;
 use crate::site::dir::{CARD, REMOVED, STREAMS};
-use crate::site::journal::image::{Content, DataFile, Edit};
+use crate::site::journal::image::{Content, DataFile, Edit, LogImage, ROOT_FOLDER};
 use crate::site::journal::{Shared, local};
 
-/// The differences of some streams.
+/// The changes that one round has found.
 #[derive(Debug, Default)]
 pub(super) struct Capture {
-    /// The data files in these have no extents yet.
+    /// The edits of the next entry. Their data files get extents only when the ranges are uploaded.
     pub(super) edits: Vec<Edit>,
     pub(super) ranges: Vec<Wanted>,
     pub(super) cuts: Vec<CutOf>,
 }
 
-/// New bytes of a data file.
+/// New bytes of a data file, which have to be uploaded.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
-    /// The place of its edit, and its number there.
+    /// The index in [`Capture::edits`] of the edit that gets the extent.
     pub(super) edit: usize,
+    /// The number of the data file in its log.
     pub(super) number: u64,
     pub(super) folder: String,
     pub(super) file: DataFile,
     pub(super) bytes: Range<u64>,
 }
 
-/// How far a log is in the capture.
+/// How much of a log the capture includes.
 #[derive(Debug)]
 pub(super) struct CutOf {
     pub(super) table: String,
     pub(super) log: Arc<StreamLog>,
     pub(super) version: Version,
+    /// The id after the last captured record.
     pub(super) next: TransId,
 }
 
-/// How closely a stream is looked at.
+/// How much of a stream a round compares with the image. Each level includes the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Look {
-    /// Only its log has changed.
+    /// Only the log has changed.
     Log,
-    /// Its small files may have changed too.
+    /// The small files may have changed too.
     Files,
-    /// This process has not compared its log with the image yet.
+    /// This process has not compared the log with the image yet, so the two may have diverged.
     First,
 }
 
+/// How the data files of a log differ from the image.
+#[derive(Debug, Default)]
+struct LogDiff {
+    /// The numbers of the image's files that were trimmed, rolled back or replaced.
+    gone: Vec<u64>,
+    /// The files with new bytes, in the order of their numbers.
+    grown: Vec<GrownFile>,
+    /// Whether the log is new, or its file `tail` has changed.
+    has_new_tail: bool,
+}
+
+#[derive(Debug)]
+struct GrownFile {
+    number: u64,
+    file: DataFile,
+    new_bytes: Range<u64>,
+}
+
+impl Wanted {
+    pub(super) fn size(&self) -> u64 {
+        self.bytes.end - self.bytes.start
+    }
+}
+
 impl Capture {
-    /// Adds the files at the top of the directory.
+    /// Captures the small files at the root of the directory.
     pub(super) fn add_root(&mut self, shared: &Shared) -> Result<(), Error> {
-        self.edits.extend(files_of(shared, "")?);
+        self.edits.extend(files_of(shared, ROOT_FOLDER)?);
         Ok(())
     }
 
-    /// Adds a table that has no open log. Returns false if it has a stream that cannot be opened, or is being removed.
+    /// Captures the removal of a table that has no open log. Returns false if the stream's folder still exists, because
+    /// the stream cannot be opened or its removal has only just begun.
     pub(super) fn add_closed(&mut self, shared: &Shared, table: &str) -> Result<bool, Error> {
-        // A removal moves the first folder to the second, so this order misses none.
-        let [own, removed] = [STREAMS, REMOVED].map(|above| format!("{above}/{table}"));
-        if if_there(shared.dir.disk().stat(Path::new(&own)))?.is_some() {
+        // A removal moves the folder from `streams` to `removed`, so checking in this order cannot miss it.
+        let folder = format!("{STREAMS}/{table}");
+        if if_there(shared.dir.disk().stat(Path::new(&folder)))?.is_some() {
             return Ok(false);
         }
-        let removal = removal_of(shared, removed)?;
-        self.edits.extend(dropped(shared, own).into_iter().chain(removal));
+        let removal = removal_of(shared, format!("{REMOVED}/{table}"))?;
+        self.edits.extend(dropped(shared, folder));
+        self.edits.extend(removal);
         Ok(true)
     }
 
-    /// Adds a stream, or nothing if that fails.
+    /// Captures a stream with an open log. On an error, the capture is left unchanged.
     pub(super) fn add(
         &mut self,
         shared: &Shared,
-        (table, log): (&str, &Arc<StreamLog>),
-        look: Look,
+        table: &str,
+        log: &Arc<StreamLog>,
+        depth: Look,
     ) -> Result<(), Error> {
-        // A log is closed before its folder goes to another one, and the cut of a closed log fails.
-        let (folder, (writer, generation)) = (format!("{STREAMS}/{table}"), log.writer_and_generation()?);
+        let folder = format!("{STREAMS}/{table}");
+        // Two logs are never mixed up: a log is closed before another takes its folder, and a closed log cannot be cut.
+        let (writer, generation) = log.writer_and_generation()?;
         let mut edits = Vec::new();
-        if look > Look::Log {
-            edits.extend(
-                removal_of(shared, format!("{REMOVED}/{table}"))?
-                    .into_iter()
-                    .chain(files_of(shared, &folder)?),
-            );
+        if depth > Look::Log {
+            edits.extend(removal_of(shared, format!("{REMOVED}/{table}"))?);
+            edits.extend(files_of(shared, &folder)?);
         }
-        let (cut, shared_upto) = cut_of(shared, &folder, &writer, look)?;
-        let (edit, mut ranges) = (self.edits.len() + edits.len(), Vec::new());
-        let (mut grown, image) = (BTreeMap::new(), locked(&shared.image));
-        let known = image.log(&folder);
-        let is_kept = |number: u64, file: &DataFile| {
-            let place = cut.files.binary_search_by_key(&number, |own| own.number).ok();
-            Some(number) <= shared_upto
-                && place.and_then(|place| cut.files.get(place)).is_some_and(|own| own.head == file.head.0)
-        };
-        let files = || known.iter().flat_map(|known| &known.files);
-        let gone: Vec<u64> =
-            files().filter(|(number, file)| !is_kept(**number, file)).map(|(number, _)| *number).collect();
-        for (own, (end, len)) in cut.files.iter().filter_map(|own| Some((own, own.written?))) {
-            let before =
-                known.and_then(|known| known.files.get(&own.number)).filter(|file| is_kept(own.number, file));
-            let bytes = before.map_or(0, DataFile::end)..end;
-            if !bytes.is_empty() {
-                let (path, head) = (own.path.to_string_lossy().into_owned(), Content(own.head.clone()));
-                let file = DataFile { path, head, len: len.max(end), edge: 0, extents: Vec::new() };
-                ranges.push(Wanted {
-                    edit,
-                    number: own.number,
-                    folder: folder.clone(),
-                    file: file.clone(),
-                    bytes,
-                });
-                grown.insert(own.number, file);
-            }
+        let (cut, last_common) = cut_of(shared, &folder, &writer, depth)?;
+        let diff = diff_log(locked(&shared.image).log(&folder), &cut, last_common);
+
+        let log_edit_index = self.edits.len() + edits.len();
+        let mut ranges = Vec::new();
+        let mut grown = BTreeMap::new();
+        for GrownFile { number, mut file, new_bytes } in diff.grown {
+            let local_file = local::open(shared.dir.disk(), &folder, &file)?;
+            file.edge = local::edge_at(&local_file, new_bytes.end)?;
+            ranges.push(Wanted {
+                edit: log_edit_index,
+                number,
+                folder: folder.clone(),
+                file: file.clone(),
+                bytes: new_bytes,
+            });
+            grown.insert(number, file);
         }
-        let is_same =
-            gone.is_empty() && grown.is_empty() && known.is_some_and(|known| known.tail.0 == cut.tail);
-        drop(image);
-        for (range, file) in ranges.iter().zip(grown.values_mut()) {
-            file.edge = local::edge_at(&local::open(shared.dir.disk(), &folder, file)?, range.bytes.end)?;
+        if diff.has_new_tail || !diff.gone.is_empty() || !grown.is_empty() {
+            edits.push(Edit::Log {
+                folder,
+                next: cut.next.get(),
+                tail: Content(cut.tail),
+                gone: diff.gone,
+                grown,
+            });
         }
-        edits.extend((!is_same).then(|| Edit::Log {
-            folder,
-            next: cut.next.get(),
-            tail: Content(cut.tail),
-            gone,
-            grown,
-        }));
+
         self.edits.extend(edits);
         self.ranges.extend(ranges);
         let version = Version { generation, batches: cut.batches };
@@ -143,38 +157,86 @@ impl Capture {
     }
 }
 
-/// Cuts a log. Also returns the number of the last file of the image that the log continues.
-fn cut_of(shared: &Shared, folder: &str, log: &Log, look: Look) -> Result<(Cut, Option<u64>), Error> {
-    let last_upto = |upto: u64| {
-        let image = locked(&shared.image);
-        image.log(folder)?.files.range(..=upto).next_back().map(|(number, file)| (*number, file.head.clone()))
+/// Compares a cut with the replicated log. Replicated files after `last_common` belong to another history.
+fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) -> LogDiff {
+    let is_still_valid = |number: u64, file: &DataFile| {
+        let index = cut.files.binary_search_by_key(&number, |cut_file| cut_file.number).ok();
+        let cut_file = index.and_then(|index| cut.files.get(index));
+        last_common.is_some_and(|last| number <= last)
+            && cut_file.is_some_and(|cut_file| cut_file.head == file.head.0)
     };
-    let mut upto = Some(u64::MAX);
-    loop {
-        let last = upto.and_then(last_upto);
-        let cut = log.cut(last.as_ref().map_or(0, |(number, _)| *number))?;
-        let Some((number, head)) = last else { return Ok((cut, None)) };
-        // The last files of the image may be rolled back. If the log has none of its files, all of the log is new.
-        let own = cut.files.iter().rev().find(|own| own.number <= number);
-        let Some(own) = own else { return Ok((cut, None)) };
-        let is_continued = || {
-            let file = locked(&shared.image).log(folder).and_then(|log| log.files.get(&number).cloned());
-            own.written.is_none()
-                || file.is_some_and(|file| local::continues(shared.dir.disk(), folder, &file))
-        };
-        if own.head == head.0 && (look < Look::First || is_continued()) {
-            return Ok((cut, Some(number)));
+    let mut diff = LogDiff { has_new_tail: true, ..LogDiff::default() };
+    if let Some(replicated) = replicated {
+        diff.has_new_tail = replicated.tail.0 != cut.tail;
+        for (&number, file) in &replicated.files {
+            if !is_still_valid(number, file) {
+                diff.gone.push(number);
+            }
         }
-        upto = number.checked_sub(1);
     }
+    for cut_file in &cut.files {
+        let Some((durable_end, file_len)) = cut_file.written else { continue };
+        let replicated_end = match replicated.and_then(|log| log.files.get(&cut_file.number)) {
+            Some(file) if is_still_valid(cut_file.number, file) => file.end(),
+            _ => 0,
+        };
+        if replicated_end < durable_end {
+            let file = DataFile {
+                path: cut_file.path.to_string_lossy().into_owned(),
+                head: Content(cut_file.head.clone()),
+                len: file_len.max(durable_end),
+                edge: 0,
+                extents: Vec::new(),
+            };
+            diff.grown.push(GrownFile {
+                number: cut_file.number,
+                file,
+                new_bytes: replicated_end..durable_end,
+            });
+        }
+    }
+    diff
 }
 
+/// Cuts a log. Also returns the number of the last data file that the log and the image have in common.
+///
+/// The image's last files may have been rolled back or replaced, so the search goes backwards until a file matches. If
+/// no file matches, the whole log is new.
+fn cut_of(shared: &Shared, folder: &str, log: &Log, depth: Look) -> Result<(Cut, Option<u64>), Error> {
+    let last_replicated_file = |number_max: u64| {
+        let image = locked(&shared.image);
+        let (number, file) = image.log(folder)?.files.range(..=number_max).next_back()?;
+        Some((*number, file.head.clone()))
+    };
+    let disk_continues_file = |number: u64| {
+        let file = locked(&shared.image).log(folder).and_then(|log| log.files.get(&number).cloned());
+        file.is_some_and(|file| local::continues(shared.dir.disk(), folder, &file))
+    };
+    let mut candidate = last_replicated_file(u64::MAX);
+    while let Some((number, head)) = candidate {
+        let cut = log.cut(number)?;
+        let Some(cut_file) = cut.files.iter().rev().find(|cut_file| cut_file.number <= number) else {
+            return Ok((cut, None));
+        };
+        // The first scan also compares contents, unless the file exists only in the bucket.
+        let must_compare_contents = depth == Look::First && cut_file.written.is_some();
+        if cut_file.head == head.0 && (!must_compare_contents || disk_continues_file(number)) {
+            return Ok((cut, Some(number)));
+        }
+        candidate = number.checked_sub(1).and_then(last_replicated_file);
+    }
+    Ok((log.cut(0)?, None))
+}
+
+/// Returns the edit that updates a folder's small files in the image, if any have changed.
 fn files_of(shared: &Shared, folder: &str) -> Result<Option<Edit>, Error> {
-    let card = locked(&shared.image).0.get(folder).and_then(|known| known.files.get(CARD).cloned());
-    let files = local::small_files(shared.dir.disk(), folder, card)?;
+    let replicated_metadata =
+        locked(&shared.image).0.get(folder).and_then(|replicated| replicated.files.get(CARD).cloned());
+    let files = local::small_files(shared.dir.disk(), folder, replicated_metadata)?;
     Ok(locked(&shared.image).edit_of_files(folder, files))
 }
 
+/// Returns the edit for a folder in `removed`, which exists only while the removal of its stream is unfinished.
 fn removal_of(shared: &Shared, folder: String) -> Result<Option<Edit>, Error> {
     match if_there(shared.dir.disk().stat(Path::new(&folder)))? {
         Some(_) => files_of(shared, &folder),
@@ -182,7 +244,8 @@ fn removal_of(shared: &Shared, folder: String) -> Result<Option<Edit>, Error> {
     }
 }
 
+/// Returns the edit that drops a folder from the image, if the image has it.
 fn dropped(shared: &Shared, folder: String) -> Option<Edit> {
-    let is_known = locked(&shared.image).0.contains_key(&folder);
-    is_known.then_some(Edit::Drop { folder })
+    let is_replicated = locked(&shared.image).0.contains_key(&folder);
+    is_replicated.then_some(Edit::Drop { folder })
 }

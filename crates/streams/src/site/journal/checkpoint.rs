@@ -1,69 +1,110 @@
-//! Checkpoints: give each data file objects of its own, put a list, and remove all that came before it.
+//! Checkpoints: compact the shared extents into dedicated objects per data file, write the whole image, and delete the
+//! objects that are no longer needed.
 //!
-//! That bounds the journal and the time of a take-over, and it is the way by which erased records leave the bucket.
+//! Checkpoints limit the size of the journal and the duration of a failover. They also remove erased records from the
+//! bucket.
 
 use host::locked;
 
 use crate::error::Error;
-use crate::site::journal::image::{DataFile, Extent, Image, Source};
-use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, List, Name};
+use crate::site::journal::image::{
+    DataFile, Extent, Image, JournalPosition, PlacedExtent, SMALL_TRANSFER_BYTES, Source,
+};
+use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, List, Name, Sharing};
 use crate::site::journal::{Shared, local};
 use crate::threads::map_in;
 
-/// `list` has the image after its entry. Later entries are put meanwhile.
-pub(super) fn make(shared: &Shared, mut list: List) -> Result<(), Error> {
-    let loose = list.image.data_files().filter(|(.., file)| file.settled() < file.extents.len());
-    let loose: Vec<_> =
-        loose.map(|(folder, number, file)| (folder.to_owned(), number, file.clone())).collect();
-    let is_small = loose
-        .iter()
-        .all(|(.., file)| file.placed().skip(file.settled()).map(|(_, one)| one.len).sum::<u64>() < 2 << 20);
-    let threads = if is_small { shared.shelf.small } else { shared.shelf.large };
-    let joined = map_in(threads, &loose, |(folder, _, file)| join(shared, &list, folder, file))?;
-    let replace_in = |image: &mut Image| {
-        for ((folder, number, file), extents) in loose.iter().zip(&joined) {
-            image.replace_extents((folder, *number), &file.extents, extents);
+/// A data file with extents to compact.
+struct FragmentedFile {
+    folder: String,
+    number: u64,
+    file: DataFile,
+}
+
+/// Runs a full checkpoint. `checkpoint` has the image as of its entry. Later rounds may run concurrently.
+pub(super) fn make(shared: &Shared, mut checkpoint: List) -> Result<(), Error> {
+    let position = checkpoint.position();
+    let fragmented: Vec<FragmentedFile> = checkpoint
+        .image
+        .data_files()
+        .filter(|(.., file)| file.settled() < file.extents.len())
+        .map(|(folder, number, file)| FragmentedFile {
+            folder: folder.to_owned(),
+            number,
+            file: file.clone(),
+        })
+        .collect();
+    let all_small = fragmented.iter().all(|input| bytes_to_rewrite(&input.file) < SMALL_TRANSFER_BYTES);
+    let threads = if all_small { shared.shelf.small } else { shared.shelf.large };
+    let compacted = map_in(threads, &fragmented, |input| join(shared, position, &input.folder, &input.file))?;
+    let apply_compaction = |image: &mut Image| {
+        for (input, extents) in fragmented.iter().zip(&compacted) {
+            image.replace_extents(&input.folder, input.number, &input.file.extents, extents);
         }
     };
-    replace_in(&mut list.image);
-    shared.shelf.put(Name::List(list.claim, list.number), &Draft::new(0).finish(&list))?;
-    // A successor that has not seen this list needs the objects before it.
+
+    apply_compaction(&mut checkpoint.image);
+    shared.shelf.put(Name::List(position), &Draft::new(0).finish(&checkpoint))?;
+    // Fencing: a successor that has not seen this checkpoint still needs the older objects.
     shared.expect_own()?;
     {
         let mut image = locked(&shared.image);
-        // So does one that reads a farewell, which has the image as it was before this step.
+        // A handover object may have been written with the uncompacted image, which also needs the older objects.
         shared.marks.expect_going_on()?;
-        replace_in(&mut image);
+        apply_compaction(&mut image);
     }
-    shared.shelf.sweep(&list)
+    shared.shelf.sweep(&checkpoint)
 }
 
-/// Returns the extents of a file after its last ones were joined.
-fn join(shared: &Shared, list: &List, folder: &str, file: &DataFile) -> Result<Vec<Extent>, Error> {
-    let (kept, own) = (file.settled(), local::open(shared.dir.disk(), folder, file).ok());
-    let (mut extents, mut loose): (Vec<Extent>, _) =
-        (file.extents.iter().take(kept).copied().collect(), file.placed().skip(kept).peekable());
-    while loose.peek().is_some() {
-        let (mut run, mut len) = (Vec::new(), 0);
-        while let Some(next) = loose.next_if(|(_, extent)| len == 0 || len + extent.len <= EXTENT_BYTES_MAX) {
-            len += next.1.len;
-            run.push(next);
+fn bytes_to_rewrite(file: &DataFile) -> u64 {
+    file.extents.iter().skip(file.settled()).map(|extent| extent.len).sum()
+}
+
+/// Rewrites the trailing extents of a file as dedicated parts. Returns the file's complete new list of extents.
+fn join(
+    shared: &Shared,
+    position: JournalPosition,
+    folder: &str,
+    file: &DataFile,
+) -> Result<Vec<Extent>, Error> {
+    let kept = file.settled();
+    let local_file = local::open(shared.dir.disk(), folder, file).ok();
+    let mut extents: Vec<Extent> = file.extents.iter().take(kept).copied().collect();
+    let mut remaining = file.placed().skip(kept).peekable();
+    while remaining.peek().is_some() {
+        // Each part takes as many extents as fit, and at least one.
+        let mut inputs = Vec::new();
+        let mut len = 0;
+        while let Some(input) =
+            remaining.next_if(|next| len == 0 || len + next.extent.len <= EXTENT_BYTES_MAX)
+        {
+            len += input.extent.len;
+            inputs.push(input);
         }
-        let copy = |mut rest: &mut [u8]| {
-            for (at, extent) in run {
-                let bytes;
-                (bytes, rest) = rest.split_at_mut(usize::try_from(extent.len).unwrap_or(0));
-                // The disk may have trimmed the file, or damaged it.
-                let is_here = own.as_ref().is_some_and(|own| own.read_exact_at(bytes, at).is_ok());
-                if !is_here || crc32fast::hash(bytes) != extent.crc {
-                    bytes.copy_from_slice(&shared.shelf.get_extent(extent)?);
-                }
-            }
-            Ok(())
-        };
-        let (source, mut draft) = (Source(list.claim, list.number, shared.next_part()), Draft::new(len));
-        extents.push(draft.add((source, false), len, copy)?);
-        shared.shelf.put(Name::Part(source), &draft.finish(&()))?;
+        let id = Source { position, part: shared.next_part() };
+        let mut builder = Draft::new(len);
+        let read_into = |buffer: &mut [u8]| read_extents(shared, local_file.as_ref(), &inputs, buffer);
+        extents.push(builder.add(id, Sharing::Dedicated, len, read_into)?);
+        shared.shelf.put(Name::Part(id), &builder.finish(&()))?;
     }
     Ok(extents)
+}
+
+/// Fills `buffer` with consecutive extents. Prefers the local file, and falls back to the bucket if the file was
+/// trimmed or is damaged.
+fn read_extents(
+    shared: &Shared,
+    local_file: Option<&host::File>,
+    inputs: &[PlacedExtent],
+    mut buffer: &mut [u8],
+) -> Result<(), Error> {
+    for &PlacedExtent { file_offset, extent } in inputs {
+        let (target, rest) = buffer.split_at_mut(usize::try_from(extent.len).unwrap_or(0));
+        buffer = rest;
+        let was_read = local_file.is_some_and(|file| file.read_exact_at(target, file_offset).is_ok());
+        if !was_read || crc32fast::hash(target) != extent.crc {
+            target.copy_from_slice(&shared.shelf.get_extent(extent)?);
+        }
+    }
+    Ok(())
 }

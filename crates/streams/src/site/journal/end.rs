@@ -1,21 +1,27 @@
-//! Finds the last entry of a journal with few requests, because each costs money and a standby asks all the time. Pure.
+//! Finds the last journal entry with few requests, because each request costs money and a standby polls constantly.
+//! Pure.
 
-/// Returns the last number for which `has` holds, which is `last` or a later one. It first asks at the distance `expected`, and
-/// goes on from there by steps that double.
+/// Returns the last number for which `exists` holds, which is at least `last`. This is a galloping search that starts
+/// `expected` entries after `last`, and ends as a binary search.
 pub(super) fn find_end<E>(
     mut last: u64,
     expected: u64,
-    mut has: impl FnMut(u64) -> Result<bool, E>,
+    mut exists: impl FnMut(u64) -> Result<bool, E>,
 ) -> Result<u64, E> {
-    let (mut missing, mut asked, mut step) = (u64::MAX, last.saturating_add(expected.max(1)), 1_u64);
+    // Invariant: `last` exists, and `missing` does not.
+    let mut missing = u64::MAX;
+    let mut probe = last.saturating_add(expected.max(1));
+    let mut step = 1_u64;
     while missing - last > 1 {
-        if !(last + 1..missing).contains(&asked) {
-            asked = last.midpoint(missing);
+        if !(last + 1..missing).contains(&probe) {
+            probe = last.midpoint(missing);
         }
-        if has(asked)? {
-            (last, asked) = (asked, asked.saturating_add(step));
+        if exists(probe)? {
+            last = probe;
+            probe = probe.saturating_add(step);
         } else {
-            (missing, asked) = (asked, asked.saturating_sub(step));
+            missing = probe;
+            probe = probe.saturating_sub(step);
         }
         step = step.saturating_mul(2);
     }
@@ -29,12 +35,12 @@ mod tests {
     /// Returns the end that is found, and the number of requests.
     fn search(last: u64, expected: u64, end: u64) -> (u64, u32) {
         let mut requests = 0;
-        let has = |number| {
+        let exists = |number| {
             assert!(number > last);
             requests += 1;
             Ok::<_, ()>(number <= end)
         };
-        (find_end(last, expected, has).unwrap(), requests)
+        (find_end(last, expected, exists).unwrap(), requests)
     }
 
     #[test]

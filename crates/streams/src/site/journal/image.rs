@@ -1,4 +1,4 @@
-//! `Image`: a directory of streams as the journal has it, and the edits that lead from one image to the next. Pure.
+//! `Image`: the state of the data directory as recorded in the journal, and the edits that change it. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -6,99 +6,168 @@ use std::ops::Range;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The folders by their paths. The empty one is the directory itself.
+use crate::site::dir::ChangeScope;
+
+/// The stored key of the directory's root in an [`Image`].
+pub(super) const ROOT_FOLDER: &str = "";
+
+/// A transfer below this size is dominated by latency, so more of them run in parallel.
+pub(super) const SMALL_TRANSFER_BYTES: u64 = 2 << 20;
+
+/// The replicated folders by path: `streams/<table>`, `removed/<table>` or [`ROOT_FOLDER`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Image(pub(super) BTreeMap<String, Folder>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Folder {
-    /// Its small files, whole.
+    /// The full contents of the small files (all but the log's data files and `tail`), by relative path.
     pub(super) files: BTreeMap<String, Content>,
     pub(super) log: Option<LogImage>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogImage {
-    /// The id after its last record.
+    /// The id after the log's last record.
     pub(super) next: u64,
     pub(super) tail: Content,
-    /// By their numbers.
+    /// The data files by number.
     pub(super) files: BTreeMap<u64, DataFile>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DataFile {
-    /// In its log's directory.
+    /// Relative to the log's directory.
     pub(super) path: String,
-    /// Its first bytes, which no other file has.
+    /// The first bytes of the file, which identify it uniquely.
     pub(super) head: Content,
-    /// Its length on a disk, with the room for more records.
+    /// The length on disk, including preallocated space.
     pub(super) len: u64,
-    /// The checksum of the last [`EDGE_BYTES`] that the journal has. It shows whether a disk's file continues this one.
+    /// The CRC of the last [`EDGE_BYTES`] replicated bytes. It shows whether a local file has the same history.
     pub(super) edge: u32,
-    /// Its bytes from the first on.
+    /// The replicated bytes, contiguous from offset 0.
     pub(super) extents: Vec<Extent>,
 }
 
 pub(super) const EDGE_BYTES: u64 = 4 << 10;
 
-/// Some bytes of a data file, and where they are in the bucket.
+/// A byte range of a data file, and its location in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Extent {
     #[serde(rename = "in")]
     pub(super) source: Source,
+    /// The offset in the object.
     pub(super) at: u64,
-    /// The length and the checksum of the bytes as the data file has them.
+    /// The uncompressed length.
     pub(super) len: u64,
+    /// The CRC of the uncompressed bytes.
     pub(super) crc: u32,
-    /// Their length in the object, if they are compressed there.
+    /// The compressed length in the object. `None` if the extent is stored uncompressed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) packed: Option<u64>,
-    /// Whether its object may have bytes of other files. A checkpoint takes such extents out, so that the object can go.
+    /// Whether the object may also contain bytes of other files. A checkpoint rewrites shared extents, so that their
+    /// objects can be deleted.
     pub(super) shared: bool,
 }
 
-/// An object with bytes: the number of its owner's claim, that of an entry, and a part. Part 0 is the entry itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Source(pub(super) u64, pub(super) u64, pub(super) u64);
+/// An extent with its offset in the data file.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlacedExtent {
+    pub(super) file_offset: u64,
+    pub(super) extent: Extent,
+}
 
-/// Bytes, which JSON has as hexadecimal digits.
+/// The position of an entry in the journal. Positions are ordered by claim first, like an epoch and a sequence number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct JournalPosition {
+    /// The number of the writer's claim.
+    pub(super) claim: u64,
+    /// The number of the entry, which starts at 1 in each claim.
+    pub(super) number: u64,
+}
+
+/// Identifies an object that contains extents: an entry, or one of its parts. Stored as `[claim, number, part]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "[u64; 3]", into = "[u64; 3]")]
+pub(super) struct Source {
+    pub(super) position: JournalPosition,
+    pub(super) part: u64,
+}
+
+/// Bytes that are serialized as a hexadecimal string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Content(pub(super) Vec<u8>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Edit {
-    /// The folder is gone.
+    /// Deletes a folder.
     Drop { folder: String },
-    /// These small files have changed, or are gone.
+    /// Replaces small files. `None` deletes a file.
     Files { folder: String, files: BTreeMap<String, Option<Content>> },
-    /// The log loses the files that are `gone`. Then each file that it has gets more extents, and the others are added.
+    /// Deletes the data files in `gone`. Then appends the extents in `grown` to their files, creating files as needed.
     Log { folder: String, next: u64, tail: Content, gone: Vec<u64>, grown: BTreeMap<u64, DataFile> },
+}
+
+/// Returns what a folder of the image belongs to.
+pub(super) fn scope_of_folder(folder: &str) -> ChangeScope<'_> {
+    match folder.split_once('/') {
+        Some((_, table)) => ChangeScope::Table(table),
+        None => ChangeScope::Root,
+    }
+}
+
+impl JournalPosition {
+    /// The position before all entries.
+    pub(super) const ZERO: JournalPosition = JournalPosition { claim: 0, number: 0 };
+
+    /// Returns the position of the same claim's next entry.
+    pub(super) fn next(self) -> JournalPosition {
+        JournalPosition { claim: self.claim, number: self.number + 1 }
+    }
+}
+
+impl Source {
+    /// The part number that stands for the entry itself.
+    pub(super) const ENTRY_PART: u64 = 0;
+}
+
+impl From<[u64; 3]> for Source {
+    fn from([claim, number, part]: [u64; 3]) -> Source {
+        Source { position: JournalPosition { claim, number }, part }
+    }
+}
+
+impl From<Source> for [u64; 3] {
+    fn from(id: Source) -> [u64; 3] {
+        [id.position.claim, id.position.number, id.part]
+    }
 }
 
 impl Image {
     pub(super) fn apply(&mut self, edit: Edit) {
         match edit {
-            Edit::Drop { folder } => drop(self.0.remove(&folder)),
+            Edit::Drop { folder } => {
+                self.0.remove(&folder);
+            }
             Edit::Files { folder, files } => {
-                let known = &mut self.0.entry(folder).or_default().files;
+                let existing = &mut self.0.entry(folder).or_default().files;
                 for (name, content) in files {
                     match content {
-                        Some(content) => known.insert(name, content),
-                        None => known.remove(&name),
+                        Some(content) => existing.insert(name, content),
+                        None => existing.remove(&name),
                     };
                 }
             }
             Edit::Log { folder, next, tail, gone, grown } => {
                 let log = self.0.entry(folder).or_default().log.get_or_insert_default();
-                (log.next, log.tail) = (next, tail);
+                log.next = next;
+                log.tail = tail;
                 for number in gone {
                     log.files.remove(&number);
                 }
                 for (number, file) in grown {
                     let mut extents =
-                        log.files.remove(&number).map(|known| known.extents).unwrap_or_default();
+                        log.files.remove(&number).map(|existing| existing.extents).unwrap_or_default();
                     extents.extend(file.extents);
                     log.files.insert(number, DataFile { extents, ..file });
                 }
@@ -106,14 +175,21 @@ impl Image {
         }
     }
 
-    /// Returns the edit that gives a folder these small files, unless it has them.
-    pub(super) fn edit_of_files(&self, folder: &str, now: BTreeMap<String, Content>) -> Option<Edit> {
-        let none = BTreeMap::new();
-        let known = self.0.get(folder).map_or(&none, |known| &known.files);
-        let mut files: BTreeMap<_, _> =
-            known.keys().filter(|name| !now.contains_key(*name)).map(|name| (name.clone(), None)).collect();
-        let changed = now.into_iter().filter(|(name, content)| known.get(name) != Some(content));
-        files.extend(changed.map(|(name, content)| (name, Some(content))));
+    /// Returns the edit that makes a folder's small files equal to `current`, or `None` if they are equal already.
+    pub(super) fn edit_of_files(&self, folder: &str, current: BTreeMap<String, Content>) -> Option<Edit> {
+        let no_files = BTreeMap::new();
+        let replicated = self.0.get(folder).map_or(&no_files, |folder| &folder.files);
+        let mut files = BTreeMap::new();
+        for name in replicated.keys() {
+            if !current.contains_key(name) {
+                files.insert(name.clone(), None);
+            }
+        }
+        for (name, content) in current {
+            if replicated.get(&name) != Some(&content) {
+                files.insert(name, Some(content));
+            }
+        }
         (!files.is_empty()).then(|| Edit::Files { folder: folder.to_owned(), files })
     }
 
@@ -127,74 +203,82 @@ impl Image {
         logs.flat_map(|(name, log)| log.files.iter().map(move |(number, file)| (name, *number, file)))
     }
 
-    /// Returns the objects that it needs.
+    /// Returns the objects that the image's extents refer to.
     pub(super) fn sources(&self) -> BTreeSet<Source> {
         self.data_files().flat_map(|(.., file)| &file.extents).map(|extent| extent.source).collect()
     }
 
-    /// Gives a file other extents for the same bytes, if it still begins with the old ones.
-    pub(super) fn replace_extents(&mut self, (folder, number): (&str, u64), old: &[Extent], new: &[Extent]) {
-        let file = self.0.get_mut(folder).and_then(|folder| folder.log.as_mut()?.files.get_mut(&number));
-        if let Some(file) = file.filter(|file| file.extents.starts_with(old)) {
+    /// Replaces the leading extents `old` of a file by their compacted form `new`. Does nothing if the file has been
+    /// deleted or replaced meanwhile.
+    pub(super) fn replace_extents(&mut self, folder: &str, number: u64, old: &[Extent], new: &[Extent]) {
+        if let Some(folder) = self.0.get_mut(folder)
+            && let Some(log) = &mut folder.log
+            && let Some(file) = log.files.get_mut(&number)
+            && file.extents.starts_with(old)
+        {
             file.extents.splice(..old.len(), new.iter().copied());
         }
     }
 }
 
 impl Extent {
-    /// Returns its place in its object.
+    /// Returns the byte range that the extent occupies in its object.
     pub(super) fn stored(self) -> Range<u64> {
         self.at..self.at.saturating_add(self.packed.unwrap_or(self.len))
     }
 }
 
 impl LogImage {
-    /// Returns whether a start can do without the bytes of a file. A log reads its last file when it is opened, and each one
-    /// before a gap in the numbers.
+    /// Returns whether a restore may leave a file in the bucket, to be fetched on demand. Opening a log reads its last
+    /// file, and each file before a gap in the numbers. Files with shared extents are always restored too.
     pub(super) fn may_lack(&self, number: u64, file: &DataFile) -> bool {
         self.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared)
     }
 }
 
 impl DataFile {
-    /// Returns how many of its bytes the journal has.
+    /// Returns how many bytes of the file are replicated.
     pub(super) fn end(&self) -> u64 {
         self.extents.iter().map(|extent| extent.len).sum()
     }
 
-    /// Returns each extent with its place in the file.
-    pub(super) fn placed(&self) -> impl Iterator<Item = (u64, Extent)> {
-        self.extents
-            .iter()
-            .scan(0, |place, extent| Some((std::mem::replace(place, *place + extent.len), *extent)))
+    pub(super) fn placed(&self) -> impl Iterator<Item = PlacedExtent> {
+        let mut next_offset = 0;
+        self.extents.iter().map(move |&extent| {
+            let file_offset = next_offset;
+            next_offset += extent.len;
+            PlacedExtent { file_offset, extent }
+        })
     }
 
-    /// Returns how many extents a checkpoint leaves as they are. It joins the shared ones, and earlier ones that are not much
-    /// longer. So a slow stream has few objects, and each byte is copied only a few times.
+    /// Returns how many leading extents a checkpoint keeps. The compaction is size-tiered: it merges the shared
+    /// extents, and each preceding extent that is at most twice as long as the merged result. So a slow stream has few
+    /// objects, and each byte is rewritten only a few times.
     pub(super) fn settled(&self) -> usize {
         let Some(mut kept) = self.extents.iter().position(|extent| extent.shared) else {
             return self.extents.len();
         };
-        let mut joined: u64 = self.extents.iter().skip(kept).map(|extent| extent.len).sum();
+        let mut merged_len: u64 = self.extents.iter().skip(kept).map(|extent| extent.len).sum();
         for extent in self.extents.iter().take(kept).rev() {
-            if extent.len > 2 * joined {
+            if extent.len > 2 * merged_len {
                 break;
             }
-            (kept, joined) = (kept - 1, joined + extent.len);
+            kept -= 1;
+            merged_len += extent.len;
         }
         kept
     }
 }
 
 impl Serialize for Content {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&hex::encode(&self.0))
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&hex::encode(&self.0))
     }
 }
 
 impl<'de> Deserialize<'de> for Content {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Content, D::Error> {
-        hex::decode(String::deserialize(from)?).map(Content).map_err(D::Error::custom)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Content, D::Error> {
+        hex::decode(String::deserialize(deserializer)?).map(Content).map_err(D::Error::custom)
     }
 }
 
@@ -203,17 +287,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_object_id_is_stored_as_an_array() {
+        let id = Source { position: JournalPosition { claim: 1, number: 2 }, part: 3 };
+        assert_eq!(serde_json::to_string(&id).unwrap(), "[1,2,3]");
+        assert_eq!(serde_json::from_str::<Source>("[1,2,3]").unwrap(), id);
+    }
+
+    #[test]
     fn a_file_that_grows_slowly_has_few_extents_and_its_bytes_are_copied_a_few_times() {
-        let extent =
-            |len, shared| Extent { source: Source(1, 1, 1), at: 8, len, crc: 0, packed: None, shared };
+        let extent = |len, shared| Extent {
+            source: Source::from([1, 1, 1]),
+            at: 8,
+            len,
+            crc: 0,
+            packed: None,
+            shared,
+        };
         let mut file =
             DataFile { path: String::new(), head: Content::default(), len: 0, edge: 0, extents: Vec::new() };
         let mut copied = 0;
         for _ in 0..4096 {
             file.extents.push(extent(1, true));
-            let joined: u64 = file.extents.drain(file.settled()..).map(|extent| extent.len).sum();
-            file.extents.push(extent(joined, false));
-            copied += joined;
+            let merged_len: u64 = file.extents.drain(file.settled()..).map(|extent| extent.len).sum();
+            file.extents.push(extent(merged_len, false));
+            copied += merged_len;
             assert!(file.extents.len() <= 12);
         }
         assert_eq!((file.end(), file.settled()), (4096, file.extents.len()));

@@ -1,7 +1,6 @@
-//! Reads what the journal copies from a directory.
+//! Reads the local files that the journal replicates, and compares them with the image.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use host::{Disk, File, Kind, if_there};
@@ -9,37 +8,41 @@ use host::{Disk, File, Kind, if_there};
 use crate::error::Error;
 use crate::site::card::Card;
 use crate::site::dir::{CARD, ERASURES, GROUPS, LOG, MARKS, MEMBERS, OFFSETS, REMOVED};
-use crate::site::journal::image::{Content, DataFile, EDGE_BYTES};
+use crate::site::journal::image::{Content, DataFile, EDGE_BYTES, PlacedExtent, ROOT_FOLDER};
 
-/// The small files and folders of a log that cannot be made again.
+/// The small files and folders of a log that cannot be rebuilt from its data files.
 const OF_LOG: [&str; 6] = ["metadata", "joining.json", "follows", "transid", "transid.first", "transid.role"];
 
-/// A longer file is none of ours.
+/// A sanity limit for reads: Loghold writes no larger small file.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns the small files of a folder of the image. A card that the disk has damaged does not replace the one before.
+/// Reads the small files of a folder. If the local stream metadata is missing or damaged, `replicated_metadata` takes
+/// its place, so that the journal keeps the good copy.
 pub(super) fn small_files(
     disk: &Disk,
     folder: &str,
-    card: Option<Content>,
+    replicated_metadata: Option<Content>,
 ) -> Result<BTreeMap<String, Content>, Error> {
-    let names: Vec<String> = match folder {
-        "" => vec![GROUPS.to_owned(), MEMBERS.to_owned()],
-        _ if folder.starts_with(REMOVED) => vec![CARD.to_owned()],
-        _ => OF_LOG
-            .iter()
-            .map(|name| format!("{LOG}/{name}"))
-            .chain([CARD, ERASURES, MARKS, OFFSETS].map(str::to_owned))
-            .collect(),
+    let names: Vec<String> = if folder == ROOT_FOLDER {
+        vec![GROUPS.to_owned(), MEMBERS.to_owned()]
+    } else if folder.starts_with(REMOVED) {
+        vec![CARD.to_owned()]
+    } else {
+        let in_log = OF_LOG.iter().map(|name| format!("{LOG}/{name}"));
+        in_log.chain([CARD, ERASURES, MARKS, OFFSETS].map(str::to_owned)).collect()
     };
     let mut files = BTreeMap::new();
-    names.into_iter().try_for_each(|name| add_below(disk, Path::new(folder), name, &mut files))?;
-    if files.get(CARD).is_none_or(|own| Card::decode(&own.0).is_err()) {
-        files.extend(card.map(|card| (CARD.to_owned(), card)));
+    for name in names {
+        add_below(disk, Path::new(folder), name, &mut files)?;
+    }
+    let has_valid_metadata = files.get(CARD).is_some_and(|content| Card::decode(&content.0).is_ok());
+    if !has_valid_metadata && let Some(metadata) = replicated_metadata {
+        files.insert(CARD.to_owned(), metadata);
     }
     Ok(files)
 }
 
+/// Adds a file, or all files below a directory, to `files`. Skips the temporary files of unfinished atomic writes.
 fn add_below(
     disk: &Disk,
     folder: &Path,
@@ -49,9 +52,9 @@ fn add_below(
     let path = folder.join(&name);
     match if_there(disk.stat(&path))?.map(|stat| stat.kind) {
         Some(Kind::File) => {
-            let content =
-                if_there(disk.open_file(&path))?.map(|file| file.read_all(FILE_BYTES_MAX)).transpose()?;
-            files.extend(content.map(|content| (name, Content(content))));
+            if let Some(file) = if_there(disk.open_file(&path))? {
+                files.insert(name, Content(file.read_all(FILE_BYTES_MAX)?));
+            }
         }
         Some(Kind::Dir) => {
             for entry in disk.list(&path)?.iter().filter(|entry| !host::is_unpublished(&entry.name)) {
@@ -67,37 +70,37 @@ pub(super) fn path_of(folder: &str, file: &DataFile) -> PathBuf {
     [folder, LOG, &file.path].into_iter().collect()
 }
 
-/// Opens a data file. It fails if a trim has removed it, or another log has taken the place of its own.
+/// Opens a data file, and checks its identity. Fails if the file was trimmed, or its log was replaced by another.
 pub(super) fn open(disk: &Disk, folder: &str, file: &DataFile) -> Result<File, Error> {
-    let (path, mut head) = (path_of(folder, file), vec![0; file.head.0.len()]);
+    let path = path_of(folder, file);
     let opened = disk.open_file(&path)?;
+    let mut head = vec![0; file.head.0.len()];
     opened.read_exact_at(&mut head, 0)?;
-    (head == file.head.0)
-        .then_some(opened)
-        .ok_or_else(|| Error::Later(format!("{} was replaced", path.display())))
+    if head != file.head.0 {
+        return Err(Error::Later(format!("{} was replaced", path.display())));
+    }
+    Ok(opened)
 }
 
-/// Returns the checksum of the last bytes before a place in a file.
+/// Returns the CRC of the [`EDGE_BYTES`] before the offset `end`.
 pub(super) fn edge_at(file: &File, end: u64) -> Result<u32, Error> {
-    let Range { start, end } = end.saturating_sub(EDGE_BYTES)..end;
+    let start = end.saturating_sub(EDGE_BYTES);
     let mut bytes = vec![0; usize::try_from(end - start).unwrap_or(0)];
     file.read_exact_at(&mut bytes, start)?;
     Ok(crc32fast::hash(&bytes))
 }
 
-/// Returns whether a disk's file goes at least as far as the journal's, with the same bytes at its end.
+/// Returns whether the local file is at least as long as the replicated one, and matches its last bytes.
 pub(super) fn continues(disk: &Disk, folder: &str, file: &DataFile) -> bool {
-    open(disk, folder, file)
-        .and_then(|opened| edge_at(&opened, file.end()))
-        .is_ok_and(|edge| edge == file.edge)
+    let Ok(opened) = open(disk, folder, file) else { return false };
+    edge_at(&opened, file.end()).is_ok_and(|crc| crc == file.edge)
 }
 
-/// Returns whether a disk's file has all bytes that the journal has of it.
+/// Returns whether the local file matches the checksum of every replicated extent.
 pub(super) fn has_all(disk: &Disk, folder: &str, file: &DataFile) -> bool {
-    open(disk, folder, file).is_ok_and(|opened| {
-        file.placed().all(|(at, extent)| {
-            let mut bytes = vec![0; usize::try_from(extent.len).unwrap_or(0)];
-            opened.read_exact_at(&mut bytes, at).is_ok() && crc32fast::hash(&bytes) == extent.crc
-        })
+    let Ok(opened) = open(disk, folder, file) else { return false };
+    file.placed().all(|PlacedExtent { file_offset, extent }| {
+        let mut bytes = vec![0; usize::try_from(extent.len).unwrap_or(0)];
+        opened.read_exact_at(&mut bytes, file_offset).is_ok() && crc32fast::hash(&bytes) == extent.crc
     })
 }

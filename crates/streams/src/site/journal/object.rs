@@ -1,4 +1,4 @@
-//! The names and the bytes of the journal's objects. Pure. `docs/formats/journal.md` has the format.
+//! The names and the encoding of journal objects. Pure. `docs/formats/journal.md` specifies the format.
 
 use std::ops::Range;
 
@@ -7,30 +7,30 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::site::journal::image::{Edit, Extent, Image, Source};
+use crate::site::journal::image::{Edit, Extent, Image, JournalPosition, Source};
 
-/// Each object begins with this. Its last letter is the version.
+/// The first bytes of every journal object. The last character is the format version.
 pub(super) const MAGIC: &[u8; 8] = b"LOGHJRN1";
 
-/// The most bytes of one data file in an object.
+/// The size limit of an extent.
 pub(super) const EXTENT_BYTES_MAX: u64 = 16 << 20;
 
 /// Shorter extents are not worth compressing.
 const PACKED_BYTES_MIN: usize = 4 << 10;
 
-/// At this level, compressing JSON takes less time than hashing and sending the bytes that it saves.
+/// At this Zstandard level, compressing JSON takes less time than hashing and sending the bytes that it saves.
 const LEVEL: i32 = 1;
 
-/// The name of an object. Its first number is that of its owner's claim.
+/// The name of a journal object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Name {
-    /// What has changed since the entry before.
-    Entry(u64, u64),
-    /// The image after an entry.
-    List(u64, u64),
-    /// The image at a clean stop.
+    /// The changes since the previous entry. An entry without changes is a heartbeat.
+    Entry(JournalPosition),
+    /// The whole image as of an entry. The stored name ends in `list`.
+    List(JournalPosition),
+    /// The whole image at the clean shutdown of the owner with this claim. The stored name ends in `farewell`.
     Farewell(u64),
-    /// Bytes of data files.
+    /// Extents that are stored outside their entry.
     Part(Source),
 }
 
@@ -39,12 +39,13 @@ pub(super) enum Name {
 pub(super) struct Entry {
     pub(super) claim: u64,
     pub(super) number: u64,
-    /// Whether its claim had put a list before it, so that the loss of that list shows.
+    /// Whether the claim had written a checkpoint before this entry. Recovery detects a lost checkpoint by this flag.
     #[serde(default)]
     pub(super) is_listed: bool,
     pub(super) edits: Vec<Edit>,
 }
 
+/// The whole image as of one entry. A handover object has the same contents.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct List {
@@ -53,126 +54,165 @@ pub(super) struct List {
     pub(super) image: Image,
 }
 
-/// An object that gets its bytes of data files.
+/// Builds an object: the magic number, any number of extents, and a JSON footer.
 #[derive(Debug)]
 pub(super) struct Draft(Vec<u8>);
 
-impl Name {
-    /// The folders of all journals. No namespace has such a name.
-    pub(super) const FOLDERS: [&str; 2] = ["_journal", "_logs"];
+/// Whether an object may contain extents of several files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Shared,
+    Dedicated,
+}
 
-    pub(super) fn of(source: Source) -> Name {
-        if source.2 == 0 { Name::Entry(source.0, source.1) } else { Name::Part(source) }
+impl Entry {
+    pub(super) fn position(&self) -> JournalPosition {
+        JournalPosition { claim: self.claim, number: self.number }
+    }
+}
+
+impl List {
+    pub(super) fn position(&self) -> JournalPosition {
+        JournalPosition { claim: self.claim, number: self.number }
+    }
+}
+
+impl Name {
+    /// The store's folder for entries, checkpoints and handover objects. No namespace can have this name.
+    pub(super) const JOURNAL_FOLDER: &str = "_journal";
+
+    /// The store's folder for parts. No namespace can have this name.
+    pub(super) const PARTS_FOLDER: &str = "_logs";
+
+    pub(super) fn of(id: Source) -> Name {
+        if id.part == Source::ENTRY_PART { Name::Entry(id.position) } else { Name::Part(id) }
     }
 
     pub(super) fn path(self, namespace: &str) -> String {
-        let [journal, logs] = Name::FOLDERS;
+        let journal = Name::JOURNAL_FOLDER;
+        let parts = Name::PARTS_FOLDER;
+        let JournalPosition { claim, number } = self.place();
         match self {
-            Name::Entry(claim, number) => format!("{journal}/{namespace}/{claim:020}-{number:020}"),
-            Name::List(claim, number) => format!("{journal}/{namespace}/{claim:020}-{number:020}-list"),
-            Name::Farewell(claim) => format!("{journal}/{namespace}/{claim:020}-farewell"),
-            Name::Part(Source(claim, number, part)) => {
-                format!("{logs}/{namespace}/{claim:020}-{number:020}-{part}")
-            }
+            Name::Entry(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}"),
+            Name::List(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}-list"),
+            Name::Farewell(_) => format!("{journal}/{namespace}/{claim:020}-farewell"),
+            Name::Part(Source { part, .. }) => format!("{parts}/{namespace}/{claim:020}-{number:020}-{part}"),
         }
     }
 
-    /// Reads a name without its folder. `None` for an object that is not ours.
+    /// Parses a name without its folder. Returns `None` for a foreign object.
     pub(super) fn parse(name: &str) -> Option<Name> {
+        let parse_position = |claim: &str, number: &str| {
+            Some(JournalPosition { claim: claim.parse().ok()?, number: number.parse().ok()? })
+        };
         Some(match name.split('-').collect::<Vec<_>>()[..] {
             [claim, "farewell"] => Name::Farewell(claim.parse().ok()?),
-            [claim, number] => Name::Entry(claim.parse().ok()?, number.parse().ok()?),
-            [claim, number, "list"] => Name::List(claim.parse().ok()?, number.parse().ok()?),
+            [claim, number] => Name::Entry(parse_position(claim, number)?),
+            [claim, number, "list"] => Name::List(parse_position(claim, number)?),
             [claim, number, part] => {
-                Name::Part(Source(claim.parse().ok()?, number.parse().ok()?, part.parse().ok()?))
+                Name::Part(Source { position: parse_position(claim, number)?, part: part.parse().ok()? })
             }
             _ => return None,
         })
     }
 
-    /// Returns where it stands in the journal. A farewell comes after all entries of its claim.
-    pub(super) fn place(self) -> (u64, u64) {
+    /// Returns the object's position in the journal. A handover object sorts after all entries of its claim.
+    pub(super) fn place(self) -> JournalPosition {
         match self {
-            Name::Entry(claim, number) | Name::List(claim, number) | Name::Part(Source(claim, number, _)) => {
-                (claim, number)
-            }
-            Name::Farewell(claim) => (claim, u64::MAX),
+            Name::Entry(position) | Name::List(position) | Name::Part(Source { position, .. }) => position,
+            Name::Farewell(claim) => JournalPosition { claim, number: u64::MAX },
         }
     }
 }
 
 impl Draft {
-    pub(super) fn new(bytes: u64) -> Draft {
-        let mut all = Vec::with_capacity(usize::try_from(bytes).unwrap_or(0) + 1024);
-        all.extend(MAGIC);
-        Draft(all)
+    /// Starts an object, with capacity for `extent_bytes` of extents.
+    pub(super) fn new(extent_bytes: u64) -> Draft {
+        let mut buffer = Vec::with_capacity(usize::try_from(extent_bytes).unwrap_or(0) + 1024);
+        buffer.extend(MAGIC);
+        Draft(buffer)
     }
 
-    /// Lets a function write so many more bytes, and returns where they will be.
+    /// Appends an extent of `len` bytes, which `fill` has to write, and compresses it if that pays off. `id` is the id
+    /// under which the object will be stored.
     pub(super) fn add(
         &mut self,
-        (source, shared): (Source, bool),
+        id: Source,
+        sharing: Sharing,
         len: u64,
         fill: impl FnOnce(&mut [u8]) -> Result<(), Error>,
     ) -> Result<Extent, Error> {
-        let at = self.0.len();
-        self.0.resize(at + usize::try_from(len).unwrap_or(0), 0);
-        let bytes = self.0.split_at_mut(at).1;
+        let offset = self.0.len();
+        self.0.resize(offset + usize::try_from(len).unwrap_or(0), 0);
+        let (_, bytes) = self.0.split_at_mut(offset);
         fill(bytes)?;
-        let (crc, packed) = (crc32fast::hash(bytes), pack(bytes));
-        if let Some(packed) = &packed {
-            self.0.truncate(at);
-            self.0.extend(packed);
+        let crc = crc32fast::hash(bytes);
+        let mut compressed_len = None;
+        if let Some(compressed) = pack(bytes) {
+            self.0.truncate(offset);
+            self.0.extend(&compressed);
+            compressed_len = Some(compressed.len() as u64);
         }
-        let packed = packed.map(|packed| packed.len() as u64);
-        Ok(Extent { source, at: at as u64, len, crc, packed, shared })
+        Ok(Extent {
+            source: id,
+            at: offset as u64,
+            len,
+            crc,
+            packed: compressed_len,
+            shared: sharing == Sharing::Shared,
+        })
     }
 
-    pub(super) fn finish(mut self, head: &impl Serialize) -> Bytes {
-        let head = serde_json::to_vec(head).expect("numbers, texts and lists become JSON");
-        self.0.reserve_exact(head.len() + 12);
-        self.0.extend(&head);
-        self.0.extend((head.len() as u64).to_le_bytes());
-        self.0.extend(crc32fast::hash(&head).to_le_bytes());
-        // The room of the bytes before they were compressed is not needed while the object is under way.
+    /// Appends the footer as JSON, followed by its length and CRC.
+    pub(super) fn finish(mut self, footer: &impl Serialize) -> Bytes {
+        let json = serde_json::to_vec(footer).expect("a footer is always serializable");
+        self.0.reserve_exact(json.len() + 12);
+        self.0.extend(&json);
+        self.0.extend((json.len() as u64).to_le_bytes());
+        self.0.extend(crc32fast::hash(&json).to_le_bytes());
+        // Free the capacity that the uncompressed extents needed, so that the upload does not hold it.
         self.0.shrink_to_fit();
         self.0.into()
     }
 }
 
-/// Compresses bytes, if that halves them. The bound also limits the memory that it takes.
+/// Compresses bytes, or returns `None` if that does not halve them. The fixed output buffer also limits memory use.
 fn pack(bytes: &[u8]) -> Option<Vec<u8>> {
     if bytes.len() < PACKED_BYTES_MIN {
         return None;
     }
-    let mut packed = Vec::with_capacity(bytes.len() / 2);
-    zstd::bulk::Compressor::new(LEVEL)
-        .and_then(|mut zstd| zstd.compress_to_buffer(bytes, &mut packed))
-        .ok()?;
-    Some(packed)
+    let mut compressed = Vec::with_capacity(bytes.len() / 2);
+    let mut compressor = zstd::bulk::Compressor::new(LEVEL).ok()?;
+    compressor.compress_to_buffer(bytes, &mut compressed).ok()?;
+    Some(compressed)
 }
 
-/// Reads what an object says. Its bytes of data files have checksums of their own.
+/// Verifies and decodes the JSON footer of an object. Extents have their own checksums.
 pub(super) fn decode<T: DeserializeOwned>(object: &[u8]) -> Result<T, String> {
     let Some(rest) = object.strip_prefix(MAGIC) else {
         return Err("it is not of version 1 of the journal".to_owned());
     };
-    let head = rest.split_last_chunk().and_then(|(rest, crc)| {
-        let (rest, len) = rest.split_last_chunk()?;
-        let head = rest.get(rest.len().checked_sub(usize::try_from(u64::from_le_bytes(*len)).ok()?)?..)?;
-        (crc32fast::hash(head) == u32::from_le_bytes(*crc)).then_some(head)
-    });
-    serde_json::from_slice(head.ok_or("it does not match its checksum")?).map_err(|error| error.to_string())
+    let json = verified_footer(rest).ok_or("it does not match its checksum")?;
+    serde_json::from_slice(json).map_err(|error| error.to_string())
 }
 
-/// Returns the bytes of an extent in its whole object, if they are as they were written.
+/// Returns the JSON at the end of an object, or `None` if it is truncated or fails its checksum.
+fn verified_footer(object: &[u8]) -> Option<&[u8]> {
+    let (rest, crc) = object.split_last_chunk()?;
+    let (rest, len) = rest.split_last_chunk()?;
+    let len = usize::try_from(u64::from_le_bytes(*len)).ok()?;
+    let json = rest.get(rest.len().checked_sub(len)?..)?;
+    (crc32fast::hash(json) == u32::from_le_bytes(*crc)).then_some(json)
+}
+
+/// Extracts an extent from its whole object. Returns `None` if the extent is damaged.
 pub(super) fn bytes_of(extent: Extent, object: &Bytes) -> Option<Bytes> {
     let Range { start, end } = extent.stored();
     let stored = object.get(usize::try_from(start).ok()?..usize::try_from(end).ok()?)?;
     unpack(extent, object.slice_ref(stored))
 }
 
-/// Like [`bytes_of`], for just the part of the object that has the extent.
+/// Decompresses the stored bytes of an extent if necessary, and verifies them. Returns `None` if they are damaged.
 pub(super) fn unpack(extent: Extent, stored: Bytes) -> Option<Bytes> {
     let len = usize::try_from(extent.len.min(EXTENT_BYTES_MAX)).ok()?;
     let bytes =
@@ -186,18 +226,20 @@ mod tests {
 
     use super::*;
 
-    /// Returns an entry with these extents, and where they are.
-    fn entry_of(all: &[&[u8]]) -> (Bytes, Vec<Extent>) {
-        let mut draft = Draft::new(0);
-        let add = |own: &&[u8]| {
+    /// Returns an entry that contains these byte strings, and their extents.
+    fn entry_of(contents: &[&[u8]]) -> (Bytes, Vec<Extent>) {
+        let mut builder = Draft::new(0);
+        let mut extents = Vec::new();
+        for content in contents {
             let fill = |bytes: &mut [u8]| {
-                bytes.copy_from_slice(own);
+                bytes.copy_from_slice(content);
                 Ok(())
             };
-            draft.add((Source(1, 2, 0), true), own.len() as u64, fill).unwrap()
-        };
-        let extents = all.iter().map(add).collect();
-        (draft.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }), extents)
+            extents.push(
+                builder.add(Source::from([1, 2, 0]), Sharing::Shared, content.len() as u64, fill).unwrap(),
+            );
+        }
+        (builder.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }), extents)
     }
 
     fn lines() -> Vec<u8> {
@@ -210,33 +252,34 @@ mod tests {
         let is_read =
             |object: Bytes| decode::<Entry>(&object).is_ok() && bytes_of(extents[0], &object).is_some();
         assert!(is_read(object.clone()));
-        for place in 0..object.len() {
+        for offset in 0..object.len() {
             let mut changed = object.to_vec();
-            changed[place] ^= 4;
-            assert!(!is_read(changed.into()) && !is_read(object.slice(..place)), "{place}");
+            changed[offset] ^= 4;
+            assert!(!is_read(changed.into()) && !is_read(object.slice(..offset)), "{offset}");
         }
     }
 
     #[test]
     fn only_long_extents_that_shrink_are_compressed_and_all_come_back() {
         let noise: Vec<u8> = (0..500_u32).flat_map(|number| Sha256::digest(number.to_le_bytes())).collect();
-        let all: [&[u8]; 5] = [&lines(), &[0; 100], &noise, &lines(), b"hello"];
-        let (object, extents) = entry_of(&all);
-        let packed: Vec<bool> = extents.iter().map(|extent| extent.packed.is_some()).collect();
-        assert_eq!(packed, [true, false, false, true, false]);
+        let contents: [&[u8]; 5] = [&lines(), &[0; 100], &noise, &lines(), b"hello"];
+        let (object, extents) = entry_of(&contents);
+        let is_compressed: Vec<bool> = extents.iter().map(|extent| extent.packed.is_some()).collect();
+        assert_eq!(is_compressed, [true, false, false, true, false]);
         assert!(object.len() < noise.len() + lines().len() && decode::<Entry>(&object).is_ok());
-        for (own, extent) in all.into_iter().zip(extents) {
-            assert_eq!(bytes_of(extent, &object).as_deref(), Some(own));
+        for (content, extent) in contents.into_iter().zip(extents) {
+            assert_eq!(bytes_of(extent, &object).as_deref(), Some(content));
         }
     }
 
     #[test]
     fn a_damaged_compressed_extent_never_gives_other_bytes() {
-        let (own, (object, extents)) = (lines(), entry_of(&[&lines()]));
-        for place in 0..object.len() {
+        let content = lines();
+        let (object, extents) = entry_of(&[&content]);
+        for offset in 0..object.len() {
             let mut changed = object.to_vec();
-            changed[place] ^= 4;
-            assert!(bytes_of(extents[0], &changed.into()).is_none_or(|bytes| bytes == own), "{place}");
+            changed[offset] ^= 4;
+            assert!(bytes_of(extents[0], &changed.into()).is_none_or(|bytes| bytes == content), "{offset}");
         }
         for len in [0, extents[0].len - 1, extents[0].len + 1, u64::MAX] {
             assert_eq!(bytes_of(Extent { len, ..extents[0] }, &object), None);

@@ -1,17 +1,20 @@
-//! Makes a directory what its journal says. The streams are then opened as after a power cut.
+//! Restores the data directory from the journal, for example in a failover. The streams are then opened with the usual
+//! crash recovery.
 //!
-//! Each folder is built aside and moved into place. The directory's standing changes only afterwards, so a start after a crash
-//! does all of it again.
+//! Each folder is built in a staging directory and renamed into place. The `LocalPosition` advances only afterwards, so
+//! a restore that is interrupted by a crash starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use host::{Disk, OwnNames, if_there};
-use rtrans::{Reader, TransId};
+use rtrans::TransId;
 
 use crate::error::Error;
 use crate::site::dir::{GROUPS, LOG, MEMBERS, REMOVED, STREAMS, StreamsDir};
-use crate::site::journal::image::{Extent, Image, LogImage, Source};
+use crate::site::journal::image::{
+    Extent, Image, LogImage, PlacedExtent, ROOT_FOLDER, SMALL_TRANSFER_BYTES, Source,
+};
 use crate::site::journal::local;
 use crate::site::journal::object::{Name, bytes_of};
 use crate::site::journal::shelf::{Found, Shelf};
@@ -20,52 +23,63 @@ use crate::threads::map_in;
 
 const STAGING: &str = "restoring";
 
-/// With more files than this, one sync of the file system is quicker than one for each.
+/// With more files than this, one sync of the file system is faster than an fsync per file.
 const SYNCS_MAX: usize = 512;
 
-/// The last bytes of a file, which a start compares with the journal, have no more records than this.
+/// The most records that fit into a file's edge, the last bytes that startup compares with the journal.
 const EDGE_RECORDS: u64 = 1024;
 
-/// Returns the tables of an image whose logs the directory has lost or damaged, or has only in an older state.
+/// Returns the tables of the image whose local logs are missing, damaged or older than the journal.
 ///
-/// A directory that the journal covers has nothing to lose, so any difference counts. Another one may have trimmed or replaced a log
-/// since its last entry.
+/// If the journal covers the directory, a restore cannot lose anything, so any difference counts. Otherwise a log may
+/// have been trimmed or replaced since the last entry, and is kept if it is intact and has reached the same record.
 pub(super) fn lacking(dir: &StreamsDir, image: &Image, is_covered: bool) -> Result<Vec<String>, Error> {
     let removed = dir.removals()?;
-    let is_behind = |table: &str, folder: &str, log: &LogImage| {
-        let last = log.files.values().next_back();
-        if is_covered {
-            return !last.is_some_and(|last| local::has_all(dir.disk(), folder, last));
+    let mut tables = Vec::new();
+    for (table, folder) in tables_of(image) {
+        if removed.iter().any(|removed| removed == table) {
+            continue;
         }
-        let is_whole = |own: Reader| {
-            let first = TransId::new(log.next.saturating_sub(EDGE_RECORDS))
-                .map_or(own.first_id(), |near| near.max(own.first_id()));
-            own.next_id().get() >= log.next && own.scan(first..).all(|record| record.is_ok())
+        let Some(log) = image.log(folder) else { continue };
+        let last_file = log.files.values().next_back();
+        let is_up_to_date = if is_covered {
+            last_file.is_some_and(|file| local::has_all(dir.disk(), folder, file))
+        } else {
+            last_file.is_some_and(|file| local::continues(dir.disk(), folder, file))
+                || is_readable_up_to(dir, table, log.next)
         };
-        !last.is_some_and(|last| local::continues(dir.disk(), folder, last))
-            && !dir.home_of(table, table).reader().is_ok_and(is_whole)
+        if !is_up_to_date {
+            tables.push(table.to_owned());
+        }
+    }
+    Ok(tables)
+}
+
+/// Returns whether a local log has reached the record id `next`, and is readable from shortly before there to its end.
+fn is_readable_up_to(dir: &StreamsDir, table: &str, next: u64) -> bool {
+    let Ok(reader) = dir.home_of(table, table).reader() else { return false };
+    let first = match TransId::new(next.saturating_sub(EDGE_RECORDS)) {
+        Some(near_end) => near_end.max(reader.first_id()),
+        None => reader.first_id(),
     };
-    let lacking = tables_of(image).filter(|(table, folder)| {
-        !removed.iter().any(|gone| gone == table)
-            && image.log(folder).is_some_and(|log| is_behind(table, folder, log))
-    });
-    Ok(lacking.map(|(table, _)| table.to_owned()).collect())
+    reader.next_id().get() >= next && reader.scan(first..).all(|record| record.is_ok())
 }
 
-/// Returns each table of an image that has a stream, with its folder.
+/// Returns the table and the folder of each live stream in the image.
 pub(super) fn tables_of(image: &Image) -> impl Iterator<Item = (&str, &str)> {
-    image
-        .0
-        .keys()
-        .filter_map(|folder| Some((folder.strip_prefix(STREAMS)?.strip_prefix('/')?, folder.as_str())))
+    image.0.keys().filter_map(|folder| {
+        let table = folder.strip_prefix(STREAMS)?.strip_prefix('/')?;
+        Some((table, folder.as_str()))
+    })
 }
 
-/// Removes all records of a directory that the journal covers. A stream that cannot be read may never have reached the
-/// journal, so it is only set aside.
+/// Deletes all streams of a directory that the journal covers. An unreadable stream may never have been replicated, so
+/// it is set aside instead.
 pub(super) fn empty(dir: &StreamsDir) -> Result<(), Error> {
     for table in dir.tables()? {
         if matches!(dir.card(&table), Ok(Some(_))) && dir.home_of(&table, &table).reader().is_ok() {
-            dir.begin_removal(&table).and_then(|()| dir.end_removal(&table))?;
+            dir.begin_removal(&table)?;
+            dir.end_removal(&table)?;
         } else {
             tracing::warn!(table, "it cannot be read, and has moved to {}", dir.set_aside(&table)?.display());
         }
@@ -74,7 +88,8 @@ pub(super) fn empty(dir: &StreamsDir) -> Result<(), Error> {
 }
 
 fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
-    for parent in [STREAMS, REMOVED].map(|name| Path::new(STAGING).join(name)) {
+    for name in [STREAMS, REMOVED] {
+        let parent = Path::new(STAGING).join(name);
         for entry in if_there(dir.disk().list(&parent))?.unwrap_or_default() {
             dir.delete_stream_folder(&parent.join(entry.name))?;
         }
@@ -83,39 +98,49 @@ fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
     dir.delete(Path::new(STAGING), OwnNames(&[]))
 }
 
-/// Gives a directory all that the journal has. The streams that it had become strays.
+/// Restores everything in the journal. Local streams that this replaces are kept as diverged logs.
 pub(super) fn restore_all(
     dir: &StreamsDir,
-    shelf: &Shelf,
-    found: &Found,
-    pulse: &(dyn Fn() + Sync),
+    store: &Shelf,
+    journal: &Found,
+    heartbeat: &(dyn Fn() + Sync),
 ) -> Result<(), Error> {
-    let removed = found.image.0.keys().filter(|folder| folder.starts_with(REMOVED));
-    let folders: Vec<&str> =
-        tables_of(&found.image).map(|(_, folder)| folder).chain(removed.map(String::as_str)).collect();
-    restore(dir, shelf, (found, &folders), pulse)?;
-    match found.image.0.get("").and_then(|root| root.files.get(GROUPS)) {
-        Some(groups) => dir.disk().publish_file(Path::new(GROUPS), &groups.0)?,
-        None => drop(if_there(dir.disk().remove_file(Path::new(GROUPS)))?),
+    let live = tables_of(&journal.image).map(|(_, folder)| folder);
+    let removed = journal.image.0.keys().map(String::as_str).filter(|folder| folder.starts_with(REMOVED));
+    let folders: Vec<&str> = live.chain(removed).collect();
+    restore(dir, store, journal, &folders, heartbeat)?;
+    restore_root_files(dir, &journal.image, heartbeat)
+}
+
+/// Replaces the files of the consumer groups, which are at the root of the directory.
+fn restore_root_files(dir: &StreamsDir, image: &Image, heartbeat: &dyn Fn()) -> Result<(), Error> {
+    let no_files = BTreeMap::new();
+    let files = image.0.get(ROOT_FOLDER).map_or(&no_files, |root| &root.files);
+    if let Some(groups) = files.get(GROUPS) {
+        dir.disk().publish_file(Path::new(GROUPS), &groups.0)?;
+    } else {
+        if_there(dir.disk().remove_file(Path::new(GROUPS)))?;
     }
+
     dir.disk().remove_own(Path::new(MEMBERS), MEMBER_FILES)?;
-    let files = found.image.0.get("").into_iter().flat_map(|root| &root.files);
-    for (place, (name, members)) in files.filter(|(name, _)| name.starts_with(MEMBERS)).enumerate() {
-        if place == 0 {
-            dir.make_folder(MEMBERS)?;
-        }
-        pulse();
-        dir.disk().publish_file(Path::new(name), &members.0)?;
+    let member_files: Vec<_> = files.iter().filter(|(name, _)| name.starts_with(MEMBERS)).collect();
+    if !member_files.is_empty() {
+        dir.make_folder(MEMBERS)?;
+    }
+    for (name, content) in member_files {
+        heartbeat();
+        dir.disk().publish_file(Path::new(name), &content.0)?;
     }
     Ok(())
 }
 
-/// Gives a directory some folders of the journal.
+/// Restores the given folders of the image.
 pub(super) fn restore(
     dir: &StreamsDir,
-    shelf: &Shelf,
-    (found, folders): (&Found, &[&str]),
-    pulse: &(dyn Fn() + Sync),
+    store: &Shelf,
+    journal: &Found,
+    folders: &[&str],
+    heartbeat: &(dyn Fn() + Sync),
 ) -> Result<(), Error> {
     if folders.is_empty() {
         return Ok(());
@@ -124,39 +149,55 @@ pub(super) fn restore(
     dir.make_folder(STAGING)?;
     let mut staging =
         Staging { disk: dir.disk(), dirs: BTreeSet::new(), files: Vec::new(), wanted: BTreeMap::new() };
-    for (name, folder) in found.image.0.iter().filter(|(name, _)| folders.contains(&name.as_str())) {
-        pulse();
-        let place = Path::new(STAGING).join(name);
+    for (name, folder) in journal.image.0.iter().filter(|(name, _)| folders.contains(&name.as_str())) {
+        heartbeat();
+        let staged_folder = Path::new(STAGING).join(name);
         for (file, content) in &folder.files {
-            staging.create(place.join(file))?.write_all_at(&content.0, 0)?;
+            staging.create(staged_folder.join(file))?.write_all_at(&content.0, 0)?;
         }
-        folder.log.iter().try_for_each(|log| staging.lay_out(&place.join(LOG), log))?;
+        if let Some(log) = &folder.log {
+            staging.lay_out(&staged_folder.join(LOG), log)?;
+        }
     }
-    staging.fetch(shelf, found, pulse)?;
-    staging.sync(shelf.small, pulse)?;
-    folders
-        .iter()
-        .filter_map(|folder| folder.split_once('/'))
-        .try_for_each(|(_, table)| dir.make_stray(table))?;
+    staging.fetch(store, journal, heartbeat)?;
+    staging.sync(store.small, heartbeat)?;
+
+    // The staged folders are durable. Move the local streams out of the way, and rename the staged ones into place.
+    for folder in folders {
+        if let Some((_, table)) = folder.split_once('/') {
+            dir.make_stray(table)?;
+        }
+    }
     for folder in folders {
         dir.disk().rename(&Path::new(STAGING).join(folder), Path::new(folder))?;
     }
     delete_staging(dir)?;
-    Ok([STREAMS, REMOVED].into_iter().try_for_each(|name| dir.disk().sync_dir(Path::new(name)))?)
+    dir.disk().sync_dir(Path::new(STREAMS))?;
+    dir.disk().sync_dir(Path::new(REMOVED))?;
+    Ok(())
 }
 
+/// The directories and files that a restore has created, and the extents that it still has to download.
 struct Staging<'a> {
     disk: &'a Disk,
     dirs: BTreeSet<PathBuf>,
     files: Vec<PathBuf>,
-    /// The extents of each object, with their files and their places there.
-    wanted: BTreeMap<Source, Vec<(PathBuf, u64, Extent)>>,
+    /// Grouped by object, so that each object is downloaded once.
+    wanted: BTreeMap<Source, Vec<ExtentTarget>>,
+}
+
+/// An extent, and where to write it.
+struct ExtentTarget {
+    path: PathBuf,
+    file_offset: u64,
+    extent: Extent,
 }
 
 impl Staging<'_> {
+    /// Creates a file and its missing parent directories.
     fn create(&mut self, path: PathBuf) -> Result<host::File, Error> {
         let parents: Vec<&Path> =
-            path.ancestors().skip(1).take_while(|above| *above != Path::new(STAGING)).collect();
+            path.ancestors().skip(1).take_while(|parent| *parent != Path::new(STAGING)).collect();
         for parent in parents.into_iter().rev() {
             if self.dirs.insert(parent.to_owned()) {
                 self.disk.create_dir(parent)?;
@@ -167,11 +208,12 @@ impl Staging<'_> {
         Ok(file)
     }
 
-    /// Old files get only a stand-in, so the time of a take-over does not grow with the records that are kept.
-    fn lay_out(&mut self, place: &Path, log: &LogImage) -> Result<(), Error> {
-        self.create(place.join("tail"))?.write_all_at(&log.tail.0, 0)?;
+    /// Creates the files of a log, and queues their downloads. Old data files get only a placeholder and are fetched on
+    /// demand, so that the duration of a failover does not depend on the log's retention.
+    fn lay_out(&mut self, log_dir: &Path, log: &LogImage) -> Result<(), Error> {
+        self.create(log_dir.join("tail"))?.write_all_at(&log.tail.0, 0)?;
         for (number, file) in &log.files {
-            let path = place.join(&file.path);
+            let path = log_dir.join(&file.path);
             let created = self.create(path.clone())?;
             if log.may_lack(*number, file) {
                 created.write_all_at(&rtrans::stand_in(&file.head.0, file.len), 0)?;
@@ -179,40 +221,45 @@ impl Staging<'_> {
             }
             created.overwrite_in_place();
             created.preallocate(file.len)?;
-            for (at, extent) in file.placed() {
-                self.wanted.entry(extent.source).or_default().push((path.clone(), at, extent));
+            for PlacedExtent { file_offset, extent } in file.placed() {
+                let target = ExtentTarget { path: path.clone(), file_offset, extent };
+                self.wanted.entry(extent.source).or_default().push(target);
             }
         }
         Ok(())
     }
 
-    fn fetch(&self, bucket: &Shelf, found: &Found, pulse: &(dyn Fn() + Sync)) -> Result<(), Error> {
-        let is_small = |(_, extents): &(&Source, &Vec<(PathBuf, u64, Extent)>)| {
-            extents.iter().map(|(.., extent)| extent.len).sum::<u64>() < 2 << 20
-        };
-        let (small, large): (Vec<_>, Vec<_>) = self.wanted.iter().partition(is_small);
-        for (threads, sources) in [(bucket.small, small), (2 * bucket.large, large)] {
-            map_in(threads, &sources, |(source, extents)| {
-                pulse();
-                let name = Name::of(**source);
-                let object = found.kept.get(*source).cloned().map_or_else(|| bucket.get(name), Ok)?;
-                extents.iter().try_for_each(|(path, at, extent)| {
-                    let bytes = bytes_of(*extent, &object).ok_or_else(|| bucket.mismatch(name))?;
-                    Ok(self.disk.edit_file(path)?.write_all_at(&bytes, *at)?)
-                })
+    /// Downloads all queued extents into their files. Small objects go first, with a higher concurrency.
+    fn fetch(&self, store: &Shelf, journal: &Found, heartbeat: &(dyn Fn() + Sync)) -> Result<(), Error> {
+        let (small, large): (Vec<_>, Vec<_>) = self.wanted.iter().partition(|(_, targets)| {
+            targets.iter().map(|target| target.extent.len).sum::<u64>() < SMALL_TRANSFER_BYTES
+        });
+        for (threads, objects) in [(store.small, small), (2 * store.large, large)] {
+            map_in(threads, &objects, |&(&id, targets)| {
+                heartbeat();
+                let object = store.get_cached(journal, id)?;
+                for target in targets {
+                    let bytes =
+                        bytes_of(target.extent, &object).ok_or_else(|| store.mismatch(Name::of(id)))?;
+                    self.disk.edit_file(&target.path)?.write_all_at(&bytes, target.file_offset)?;
+                }
+                Ok(())
             })?;
         }
         Ok(())
     }
 
-    fn sync(&self, threads: usize, pulse: &(dyn Fn() + Sync)) -> Result<(), Error> {
+    fn sync(&self, threads: usize, heartbeat: &(dyn Fn() + Sync)) -> Result<(), Error> {
         if self.files.len() > SYNCS_MAX {
             return Ok(self.disk.sync_all()?);
         }
         map_in(threads, &self.files, |path| {
-            pulse();
+            heartbeat();
             Ok(self.disk.edit_file(path)?.sync()?)
         })?;
-        Ok(self.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))?)
+        for dir in &self.dirs {
+            self.disk.sync_dir(dir)?;
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! `Shared`: what the rounds of a journal, its checkpoints and the callers who wait for them have in common.
+//! `JournalContext`: the state shared by replication rounds, checkpoints, and the callers that wait for them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,46 +19,53 @@ use crate::site::journal::standing::Standing;
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) settings: JournalSettings,
-    /// The standing of the directory when this process opened it.
+    /// The position that the directory had when this process opened it.
     pub(super) before: Standing,
     pub(super) shelf: Shelf,
     pub(super) dir: Arc<StreamsDir>,
     pub(super) tenure: Arc<Tenure>,
     pub(super) clock: Clock,
-    /// What the bucket is known to have.
+    /// The state of the directory that the bucket is known to have.
     pub(super) image: Arc<Mutex<Image>>,
     pub(super) marks: Marks,
-    /// By their tables.
+    /// The logs to replicate, by table.
     pub(super) logs: Mutex<BTreeMap<String, Weak<StreamLog>>>,
-    /// How many parts this process has named.
+    /// How many part numbers this process has allocated.
     pub(super) parts: AtomicU64,
 }
 
 impl Shared {
-    /// Asks the bucket whether there is a later claim.
+    /// The fencing check: fails if the bucket has a later claim. Uses the journal's client with its short timeout.
     pub(super) fn expect_own(&self) -> Result<(), Error> {
         self.tenure.expect_own_at(&self.shelf.store)
     }
 
-    /// Returns a number that no other part of this claim has, so that a late request never meets a later object.
+    /// Allocates a part number that is unique within this claim, so that a delayed request cannot hit a newer object.
     pub(super) fn next_part(&self) -> u64 {
         self.parts.fetch_add(1, Ordering::Relaxed) + 1
     }
 
+    /// Returns the logs that have not been closed, by table, and forgets the others.
     pub(super) fn open_logs(&self) -> BTreeMap<String, Arc<StreamLog>> {
-        let open = |log: &Weak<StreamLog>| log.upgrade().filter(|log| !log.is_closed());
         let mut logs = locked(&self.logs);
-        let found: BTreeMap<_, _> =
-            logs.iter().filter_map(|(table, log)| Some((table.clone(), open(log)?))).collect();
-        logs.retain(|table, _| found.contains_key(table));
-        found
+        let mut open = BTreeMap::new();
+        for (table, log) in logs.iter() {
+            if let Some(log) = log.upgrade()
+                && !log.is_closed()
+            {
+                open.insert(table.clone(), log);
+            }
+        }
+        logs.retain(|table, _| open.contains_key(table));
+        open
     }
 
-    /// An owner that holds its answers ends when its disk fails, because a standby can go on without any loss.
-    pub(super) fn expect_disk_well(&self, found: Result<(), Error>) -> Result<(), Error> {
-        if let (Err(error), Ack::Bucket) = (&found, self.settings.ack) {
+    /// With `--ack bucket`, a disk failure stops replication for good, because a failover loses nothing. Returns the
+    /// error for the caller to propagate.
+    pub(super) fn on_disk_failure(&self, error: Error) -> Error {
+        if self.settings.ack == Ack::Bucket {
             self.marks.change(|state| state.end_with(error.clone()));
         }
-        found
+        error
     }
 }

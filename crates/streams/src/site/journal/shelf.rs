@@ -1,4 +1,4 @@
-//! `Shelf`: the objects of one namespace's journal in the bucket. Its methods wait for the bucket.
+//! `JournalStore`: reads, writes and deletes the journal objects of one namespace. All methods block on the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,71 +9,90 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 use crate::site::claim;
-use crate::site::journal::image::{Extent, Image, Source};
+use crate::site::journal::image::{Extent, Image, JournalPosition, Source};
 use crate::site::journal::object::{Entry, List, MAGIC, Name, bytes_of, decode, unpack};
 use crate::threads::map_in;
 
-/// A request that takes longer is sent again. It has to be well below the silence after which a standby takes over.
+/// A slower request is retried. The timeout has to be well below the failover timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
 
-/// A longer object is none of ours.
+/// A sanity limit for reads: Loghold writes no larger object.
 const OBJECT_BYTES_MAX: u64 = 1 << 30;
 
-/// So many bytes of the entries that a start has read stay in memory, so that it need not fetch them again.
+/// How many bytes of replayed entries stay in memory, so that a restore need not download them again.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shelf {
     pub(super) store: Store,
     pub(super) namespace: String,
-    /// How many large objects may be under way at a time, and how many small ones.
+    /// The concurrency limit for transfers of large objects.
     pub(super) large: usize,
+    /// The concurrency limit for transfers of small objects.
     pub(super) small: usize,
 }
 
-/// The journal as its last owner has left it.
+/// The journal as its last owner left it: the last checkpoint with all later entries applied.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// The number of that owner's claim, and that of its last entry.
-    pub(super) end: (u64, u64),
+    /// The position of the last entry.
+    pub(super) end: JournalPosition,
     pub(super) image: Image,
+    /// Entries that were downloaded for the replay, up to [`CACHED_BYTES_MAX`].
     pub(super) kept: BTreeMap<Source, Bytes>,
 }
 
-/// The names of the entries, lists and farewells.
+/// The names of all entries, checkpoints and handover objects.
 #[derive(Debug)]
 pub(super) struct Listing(BTreeSet<Name>);
 
 impl Listing {
-    /// Returns the newest list or farewell. Earlier ones, and entries of a claim without one, do not count.
+    /// Returns the newest checkpoint or handover object, where recovery starts. Recovery ignores earlier ones, and the
+    /// entries of claims that have neither.
     pub(super) fn base(&self) -> Option<Name> {
         self.0
             .iter()
             .copied()
-            .filter(|name| matches!(name, Name::List(..) | Name::Farewell(_)))
+            .filter(|name| matches!(name, Name::List(_) | Name::Farewell(_)))
             .max_by_key(|name| name.place())
     }
 
-    /// Returns the number of the last entry of a claim, or 0.
-    pub(super) fn last_of(&self, claim: u64) -> u64 {
-        let places = self.0.iter().filter(|name| !matches!(name, Name::Farewell(_))).map(|name| name.place());
-        places.filter(|place| place.0 == claim).map(|place| place.1).max().unwrap_or(0)
+    /// Returns the claim that wrote [`Listing::base`], or 0 if there is none.
+    pub(super) fn base_claim(&self) -> u64 {
+        self.base().map_or(0, |base| base.place().claim)
+    }
+
+    /// Returns the position of a claim's last entry. Its number is 0 if the claim has no entries.
+    pub(super) fn last_of(&self, claim: u64) -> JournalPosition {
+        self.0
+            .iter()
+            .filter(|name| !matches!(name, Name::Farewell(_)))
+            .map(|name| name.place())
+            .filter(|position| position.claim == claim)
+            .max()
+            .unwrap_or(JournalPosition { claim, number: 0 })
     }
 }
 
 impl Shelf {
     pub(super) fn new(store: &Store, namespace: &str, transfers: usize) -> Result<Shelf, Error> {
-        let (store, namespace) = (store.with_patience(ANSWER_MAX)?, namespace.to_owned());
-        Ok(Shelf { store, namespace, large: transfers, small: (8 * transfers).max(1) })
+        Ok(Shelf {
+            store: store.with_patience(ANSWER_MAX)?,
+            namespace: namespace.to_owned(),
+            large: transfers,
+            small: (8 * transfers).max(1),
+        })
     }
 
-    /// Writes an object. It may be repeated with the same bytes, because an earlier try may have arrived.
+    /// Creates an object with a conditional write. Idempotent: succeeds if an earlier attempt has stored the same
+    /// bytes.
     pub(super) fn put(&self, name: Name, bytes: &Bytes) -> Result<(), Error> {
-        let (path, place) = (name.path(&self.namespace), self.store.place());
-        if place.put_new(&path, bytes.clone())? == Created::Now {
+        let path = name.path(&self.namespace);
+        let objects = self.store.place();
+        if objects.put_new(&path, bytes.clone())? == Created::Now {
             return Ok(());
         }
-        match place.get(&path, OBJECT_BYTES_MAX)? {
+        match objects.get(&path, OBJECT_BYTES_MAX)? {
             Some(stored) if stored == *bytes => Ok(()),
             Some(_) => Err(self.damaged(name, "another writer has put it there")),
             None => Err(Error::Later(format!("the store has said that it has {path}, and does not have it"))),
@@ -85,14 +104,23 @@ impl Shelf {
     }
 
     pub(super) fn get(&self, name: Name) -> Result<Bytes, Error> {
-        let found = self.store.place().get(&name.path(&self.namespace), OBJECT_BYTES_MAX)?;
-        found.ok_or_else(|| self.damaged(name, "it is missing"))
+        let object = self.store.place().get(&name.path(&self.namespace), OBJECT_BYTES_MAX)?;
+        object.ok_or_else(|| self.damaged(name, "it is missing"))
     }
 
+    /// Returns a whole object, from the loaded journal's cache if possible.
+    pub(super) fn get_cached(&self, journal: &Found, id: Source) -> Result<Bytes, Error> {
+        match journal.kept.get(&id) {
+            Some(object) => Ok(object.clone()),
+            None => self.get(Name::of(id)),
+        }
+    }
+
+    /// Downloads one extent with a range request, decompresses it, and verifies its checksum.
     pub(super) fn get_extent(&self, extent: Extent) -> Result<Bytes, Error> {
         let name = Name::of(extent.source);
-        let found = self.store.place().get_part(&name.path(&self.namespace), extent.stored())?;
-        let stored = found.ok_or_else(|| self.damaged(name, "it is missing"))?;
+        let stored = self.store.place().get_part(&name.path(&self.namespace), extent.stored())?;
+        let stored = stored.ok_or_else(|| self.damaged(name, "it is missing"))?;
         unpack(extent, stored).ok_or_else(|| self.mismatch(name))
     }
 
@@ -100,12 +128,12 @@ impl Shelf {
         self.damaged(name, "it does not match its checksum")
     }
 
-    fn damaged(&self, name: Name, why: &str) -> Error {
-        sealer::Error::damaged(name.path(&self.namespace), why).into()
+    fn damaged(&self, name: Name, reason: &str) -> Error {
+        sealer::Error::damaged(name.path(&self.namespace), reason).into()
     }
 
     pub(super) fn list(&self) -> Result<Listing, Error> {
-        self.names_in(Name::FOLDERS[0]).map(Listing)
+        self.names_in(Name::JOURNAL_FOLDER).map(Listing)
     }
 
     fn names_in(&self, folder: &str) -> Result<BTreeSet<Name>, Error> {
@@ -113,104 +141,137 @@ impl Shelf {
         Ok(names.iter().filter_map(|name| Name::parse(name)).collect())
     }
 
-    /// Reads the journal for the owner of a claim, which is written, so that nothing can be acknowledged after this read.
-    /// `None` if there is none, or if a program without a journal has had the namespace since. `pulse` is called now and then.
-    pub(super) fn read(&self, own: u64, pulse: &dyn Fn()) -> Result<Option<Found>, Error> {
+    /// Loads the last checkpoint, and replays the entries after it. `own_claim` must be written already: fencing then
+    /// guarantees that the previous owner commits nothing that this read misses.
+    ///
+    /// Returns `None` if there is no journal, or if a server without a journal has owned the namespace since.
+    pub(super) fn read(&self, own_claim: u64, heartbeat: &dyn Fn()) -> Result<Option<Found>, Error> {
         let listing = self.list()?;
         let Some(base) = listing.base() else { return Ok(None) };
-        let claim = base.place().0;
-        if claim >= own {
+        let base_claim = base.place().claim;
+        if base_claim >= own_claim {
             return Err(self.damaged(base, "it is of a later claim than the last one in _claims"));
         }
-        for later in claim + 1..own {
-            if claim::read(&self.store, &self.namespace, later)?.is_some_and(|later| later.journal.is_none())
+        for number in base_claim + 1..own_claim {
+            if let Some(later) = claim::read(&self.store, &self.namespace, number)?
+                && later.journal.is_none()
             {
                 return Ok(None);
             }
         }
-        if let Some(later) = self.last_listed(&listing, own)?.filter(|later| *later > claim) {
-            return Err(
-                self.damaged(Name::Entry(later, listing.last_of(later)), "the list before it is missing")
-            );
+        if let Some(later) = self.last_listed(&listing, own_claim)?
+            && later > base_claim
+        {
+            return Err(self.damaged(Name::Entry(listing.last_of(later)), "the list before it is missing"));
         }
-        let (list, _): (List, _) = self.decoded(base)?;
-        if list.claim != claim || base == Name::List(claim, base.place().1) && list.number != base.place().1 {
+
+        let (checkpoint, _) = self.decoded::<List>(base)?;
+        let has_wrong_number = matches!(base, Name::List(position) if position.number != checkpoint.number);
+        if checkpoint.claim != base_claim || has_wrong_number {
             return Err(self.damaged(base, "it says that it is another list"));
         }
-        let mut end = listing.last_of(claim).max(list.number);
-        // A list of a cluster may lag behind its objects.
-        while base != Name::Farewell(claim) && self.has(Name::Entry(claim, end + 1))? {
-            end += 1;
+        let mut end = listing.last_of(base_claim).max(checkpoint.position());
+        // Listings of a clustered store may be stale, so probe for more entries. None can follow a handover.
+        if base != Name::Farewell(base_claim) {
+            while self.has(Name::Entry(end.next()))? {
+                end = end.next();
+            }
         }
-        let (mut found, mut room) =
-            (Found { end: (claim, end), image: list.image, kept: BTreeMap::new() }, KEPT_BYTES_MAX);
-        for numbers in (list.number + 1..=end).collect::<Vec<_>>().chunks(self.small) {
-            pulse();
+        self.replay(checkpoint, end, heartbeat).map(Some)
+    }
+
+    /// Applies the entries after a checkpoint in order, up to and including `end`. Downloads them in parallel batches.
+    fn replay(&self, checkpoint: List, end: JournalPosition, heartbeat: &dyn Fn()) -> Result<Found, Error> {
+        let positions: Vec<JournalPosition> = (checkpoint.number + 1..=end.number)
+            .map(|number| JournalPosition { claim: end.claim, number })
+            .collect();
+        let mut journal = Found { end, image: checkpoint.image, kept: BTreeMap::new() };
+        let mut cache_bytes_left = KEPT_BYTES_MAX;
+        for batch in positions.chunks(self.small) {
+            heartbeat();
             let entries =
-                map_in(self.small, numbers, |number| self.decoded::<Entry>(Name::Entry(claim, *number)))?;
-            for (number, (entry, bytes)) in numbers.iter().zip(entries) {
-                if (entry.claim, entry.number) != (claim, *number) {
-                    return Err(self.damaged(Name::Entry(claim, *number), "it says that it is another entry"));
+                map_in(self.small, batch, |position| self.decoded::<Entry>(Name::Entry(*position)))?;
+            for (&position, (entry, bytes)) in batch.iter().zip(entries) {
+                if entry.position() != position {
+                    return Err(self.damaged(Name::Entry(position), "it says that it is another entry"));
                 }
-                entry.edits.into_iter().for_each(|edit| found.image.apply(edit));
-                if let Some(less) = room.checked_sub(bytes.len()) {
-                    room = less;
-                    found.kept.insert(Source(claim, *number, 0), bytes);
+                for edit in entry.edits {
+                    journal.image.apply(edit);
+                }
+                if bytes.len() <= cache_bytes_left {
+                    cache_bytes_left -= bytes.len();
+                    journal.kept.insert(Source { position, part: Source::ENTRY_PART }, bytes);
                 }
             }
         }
-        Ok(Some(found))
+        Ok(journal)
     }
 
-    /// Returns the last claim that has put a list, whether or not that is still there.
-    pub(super) fn last_listed(&self, listing: &Listing, own: u64) -> Result<Option<u64>, Error> {
-        let Some(first) = listing.base().map(|base| base.place().0) else { return Ok(None) };
-        for claim in (first + 1..own)
-            .rev()
-            .filter(|claim| listing.0.contains(&Name::Entry(*claim, listing.last_of(*claim))))
-        {
-            if self.decoded::<Entry>(Name::Entry(claim, listing.last_of(claim)))?.0.is_listed {
+    /// Returns the last claim that wrote a checkpoint, even if that checkpoint has been lost: later entries record that
+    /// it existed.
+    pub(super) fn last_listed(&self, listing: &Listing, own_claim: u64) -> Result<Option<u64>, Error> {
+        let Some(base) = listing.base() else { return Ok(None) };
+        let base_claim = base.place().claim;
+        for claim in (base_claim + 1..own_claim).rev() {
+            let last_entry = Name::Entry(listing.last_of(claim));
+            if !listing.0.contains(&last_entry) {
+                continue;
+            }
+            let (entry, _) = self.decoded::<Entry>(last_entry)?;
+            if entry.is_listed {
                 return Ok(Some(claim));
             }
         }
-        Ok(Some(first))
+        Ok(Some(base_claim))
     }
 
-    /// Fails if an empty directory could not begin with this journal.
-    pub(super) fn verify(&self, found: &Found, pulse: &(dyn Fn() + Sync)) -> Result<(), Error> {
-        let mut needed: BTreeMap<Source, Vec<Extent>> = BTreeMap::new();
-        for log in found.image.0.values().filter_map(|folder| folder.log.as_ref()) {
-            let files = log.files.iter().filter(|(number, file)| !log.may_lack(**number, file));
-            files
-                .flat_map(|(_, file)| &file.extents)
-                .for_each(|extent| needed.entry(extent.source).or_default().push(*extent));
+    /// Verifies the checksum of every extent that a restore into an empty directory would download.
+    pub(super) fn verify(&self, journal: &Found, heartbeat: &(dyn Fn() + Sync)) -> Result<(), Error> {
+        let mut extents_by_object: BTreeMap<Source, Vec<Extent>> = BTreeMap::new();
+        for log in journal.image.0.values().filter_map(|folder| folder.log.as_ref()) {
+            for (number, file) in &log.files {
+                if log.may_lack(*number, file) {
+                    continue;
+                }
+                for extent in &file.extents {
+                    extents_by_object.entry(extent.source).or_default().push(*extent);
+                }
+            }
         }
-        let verify = |(source, extents): &(Source, Vec<Extent>)| {
-            pulse();
-            let name = Name::of(*source);
-            let object = found.kept.get(source).cloned().map_or_else(|| self.get(name), Ok)?;
-            extents.iter().try_for_each(|extent| {
-                bytes_of(*extent, &object).map(drop).ok_or_else(|| self.mismatch(name))
-            })
-        };
-        map_in(2 * self.large, &needed.into_iter().collect::<Vec<_>>(), verify).map(drop)
+        let objects: Vec<_> = extents_by_object.into_iter().collect();
+        map_in(2 * self.large, &objects, |(id, extents)| {
+            heartbeat();
+            let object = self.get_cached(journal, *id)?;
+            for extent in extents {
+                if bytes_of(*extent, &object).is_none() {
+                    return Err(self.mismatch(Name::of(*id)));
+                }
+            }
+            Ok(())
+        })?;
+        Ok(())
     }
 
+    /// Downloads an object, and returns its decoded JSON together with all its bytes.
     fn decoded<T: DeserializeOwned>(&self, name: Name) -> Result<(T, Bytes), Error> {
         let bytes = self.get(name)?;
-        Ok((decode(&bytes).map_err(|why| self.damaged(name, &why))?, bytes))
+        let value = decode(&bytes).map_err(|reason| self.damaged(name, &reason))?;
+        Ok((value, bytes))
     }
 
-    /// Removes all that a list has outlived. The list must count: its owner has found no later claim after it was written.
+    /// Deletes the objects that a checkpoint has made obsolete. The checkpoint must be committed: its writer has passed
+    /// a fencing check after writing it.
     ///
-    /// Later objects stay. So a request that arrives late, even after a take-over, removes nothing that anybody needs.
-    pub(super) fn sweep(&self, list: &List) -> Result<(), Error> {
-        let mut kept: BTreeSet<Name> = list.image.sources().into_iter().map(Name::of).collect();
-        kept.insert(Name::List(list.claim, list.number));
-        for folder in Name::FOLDERS {
-            let is_dead = |name: &Name| name.place() <= (list.claim, list.number) && !kept.contains(name);
-            let dead: Vec<Name> = self.names_in(folder)?.into_iter().filter(is_dead).collect();
-            map_in(self.small, &dead, |name| Ok(self.store.place().remove(&name.path(&self.namespace))?))?;
+    /// Objects after the checkpoint are never deleted. So a delayed delete request is harmless, even after a failover.
+    pub(super) fn sweep(&self, checkpoint: &List) -> Result<(), Error> {
+        let mut live: BTreeSet<Name> = checkpoint.image.sources().into_iter().map(Name::of).collect();
+        live.insert(Name::List(checkpoint.position()));
+        let is_obsolete = |name: &Name| name.place() <= checkpoint.position() && !live.contains(name);
+        for folder in [Name::JOURNAL_FOLDER, Name::PARTS_FOLDER] {
+            let obsolete: Vec<Name> = self.names_in(folder)?.into_iter().filter(is_obsolete).collect();
+            map_in(self.small, &obsolete, |name| {
+                Ok(self.store.place().remove(&name.path(&self.namespace))?)
+            })?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `Shipper`: takes the rounds of a journal, from the comparison with the directory at the start to the farewell.
+//! `Replicator`: runs the journal's replication rounds, from the reconciliation at startup to the handover at shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -8,11 +8,12 @@ use host::locked;
 
 use crate::error::Error;
 use crate::log::copied::Version;
+use crate::log::stream_log::StreamLog;
 use crate::site::claim::Ack;
-use crate::site::dir::STREAMS;
+use crate::site::dir::{ChangeScope, DirtySet, STREAMS};
 use crate::site::journal::capture::{Capture, Look};
-use crate::site::journal::image::Image;
-use crate::site::journal::marks::Skipped;
+use crate::site::journal::image::{Image, JournalPosition, scope_of_folder};
+use crate::site::journal::marks::{CommittedRound, Skipped};
 use crate::site::journal::object::{Draft, List, Name};
 use crate::site::journal::pen::Pen;
 use crate::site::journal::shelf::Found;
@@ -20,17 +21,20 @@ use crate::site::journal::standing::Standing;
 use crate::site::journal::upload::{Uploaded, upload};
 use crate::site::journal::{Shared, restore};
 
-/// A checkpoint is due after so many entries, or so many bytes that it has to copy.
+/// A checkpoint is due after this many entries.
 const ENTRIES_MAX: u64 = 1200;
+
+/// A checkpoint is also due once it has to rewrite this many bytes of shared extents.
 const SHARED_BYTES_MAX: u64 = 256 << 20;
 
-/// The first one comes after so many entries, so that a daemon which often starts anew makes some too. So does one after a failure.
+/// The first full checkpoint of a process is due after this many entries, so that a server which restarts often still
+/// cleans up its journal. A failed checkpoint is retried after the same number.
 const ENTRIES_MIN: u64 = 20;
 
-/// The small files of a stream whose log changes are read again after this time, because other programs may write some.
+/// While a stream's log changes, its small files are read again this often, because other programs may write them.
 const FILES_EVERY: Duration = Duration::from_secs(5);
 
-/// How often the bucket is asked whether it still has the last list.
+/// How often the owner checks that its last checkpoint still exists in the bucket.
 const LIST_EVERY: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
@@ -38,294 +42,454 @@ pub(super) struct Shipper {
     shared: Arc<Shared>,
     /// `None` until the namespace is claimed.
     pen: Option<Arc<Mutex<Pen>>>,
-    /// Whether the directory is known to continue the image.
+    /// Whether the directory is known to contain everything that the journal has.
     is_joined: bool,
-    /// The number of the last list of this claim. Without one, its entries do not count.
+    /// The entry number of this claim's last checkpoint. Recovery ignores the entries of a claim without a checkpoint.
     listed: Option<u64>,
     list_seen_at: Duration,
-    /// The entry after which the next checkpoint is due, and the bytes that it has to copy.
+    /// The entry number at which the next checkpoint is due.
     due_at: u64,
+    /// The bytes uploaded as shared extents since the last checkpoint. The next checkpoint has to rewrite them.
     shared_bytes: u64,
-    /// How far each log is in the image, and when the small files of its stream were read.
-    known: BTreeMap<String, (Version, Duration)>,
-    /// The tables that the next round has to look at, whatever their logs say. The empty name stands for the top of the directory.
-    touched: BTreeSet<String>,
+    /// How far each open log is replicated, by table.
+    known: BTreeMap<String, ReplicatedLog>,
+    /// What the next round has to scan even if no log has changed.
+    touched: DirtySet,
     uploaded: Uploaded,
 }
 
-/// A capture, the tables that it has skipped, and those whose small files it has read.
-type Captured = (Capture, BTreeMap<String, Error>, BTreeSet<String>);
+#[derive(Debug)]
+struct ReplicatedLog {
+    /// The version of the log that the image contains.
+    version: Version,
+    /// When the small files of the stream were last read.
+    files_read_at: Duration,
+}
 
-/// What may happen to a directory that is not what the journal says.
+/// The result of comparing the directory with the image.
+#[derive(Debug, Default)]
+struct DirectoryScan {
+    capture: Capture,
+    /// The tables that could not be captured, each with its error.
+    skipped: BTreeMap<String, Error>,
+    /// The tables whose small files were read.
+    files_read: BTreeSet<String>,
+}
+
+/// What a round leaves for its caller to do.
+#[derive(Debug)]
+pub(super) enum RoundReport {
+    /// The round had nothing to write.
+    Idle,
+    /// The round has committed or failed. `RoundProgress` has the outcome.
+    Ended,
+    /// The round has committed, and the caller must now run this checkpoint.
+    CheckpointDue(DueCheckpoint),
+}
+
+#[derive(Debug)]
+pub(super) struct DueCheckpoint {
+    pub(super) checkpoint: List,
+    /// The last round that the checkpoint includes.
+    pub(super) round: CommittedRound,
+}
+
+/// What to do if the journal has data that the directory lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfBehind {
     Restore,
-    /// Its streams are open already.
+    /// Give up ownership. Nothing can be restored, because the streams are open already.
     GiveUp,
 }
 
 impl Shipper {
     pub(super) fn new(shared: &Arc<Shared>) -> Shipper {
-        let (pen, is_joined, listed, shared_bytes, known, touched, uploaded) = Default::default();
         Shipper {
             shared: Arc::clone(shared),
-            pen,
-            is_joined,
-            listed,
+            pen: None,
+            is_joined: false,
+            listed: None,
             list_seen_at: shared.clock.monotonic(),
             due_at: ENTRIES_MIN,
-            shared_bytes,
-            known,
-            touched,
-            uploaded,
+            shared_bytes: 0,
+            known: BTreeMap::new(),
+            touched: DirtySet::default(),
+            uploaded: Uploaded::default(),
         }
     }
 
+    /// Returns the entry writer. The first call claims the namespace, unless that has been done.
     fn pen(&mut self) -> Result<Arc<Mutex<Pen>>, Error> {
-        if let Some(pen) = &self.pen {
-            return Ok(Arc::clone(pen));
+        if let Some(writer) = &self.pen {
+            return Ok(Arc::clone(writer));
         }
-        let pen = Pen::new(&self.shared, self.shared.tenure.number()?);
-        Ok(Arc::clone(self.pen.insert(Arc::new(Mutex::new(pen)))))
+        let claim = self.shared.tenure.number()?;
+        let writer = Arc::new(Mutex::new(Pen::new(&self.shared, claim)));
+        self.pen = Some(Arc::clone(&writer));
+        Ok(writer)
     }
 
+    /// Writes a heartbeat if one is due and the namespace is claimed.
     pub(super) fn pulse(&self) {
-        self.pen.iter().for_each(|pen| locked(pen).pulse());
+        if let Some(writer) = &self.pen {
+            locked(writer).pulse();
+        }
     }
 
-    /// Reads the journal, and sees to it that the directory continues it. `before` is its standing when it was opened.
-    pub(super) fn join(&mut self, before: Standing, if_behind: IfBehind) -> Result<(), Error> {
+    /// Claims the namespace, loads the journal, and ensures that the directory contains everything in the journal.
+    /// `local` is the position that the directory had when this process opened it.
+    pub(super) fn join(&mut self, local: Standing, if_behind: IfBehind) -> Result<(), Error> {
         if self.is_joined {
             return Ok(());
         }
-        let (pen, shared) = (self.pen()?, &*Arc::clone(&self.shared));
-        let (pulse, claim) = (|| locked(&pen).pulse(), locked(&pen).claim);
-        let read = shared.shelf.read(claim, &pulse).and_then(|found| {
-            // Starts in between have failed, perhaps at damage that only this directory can mend.
-            let doubted = found.as_ref().filter(|found| before.end >= found.end && claim > found.end.0 + 1);
-            doubted.map_or(Ok(()), |found| shared.shelf.verify(found, &pulse)).map(|()| found)
-        });
-        let read = read.or_else(|error| shared.expect_own().and(Err(error)));
-        let found = match read {
-            Err(Error::Tables(error @ sealer::Error::Damaged { .. }))
-                if self.has_had_last_list(before, claim)? =>
-            {
-                tracing::warn!(%error, "the journal is damaged, so the directory is copied to the bucket anew");
-                None
+        let writer = self.pen()?;
+        let shared = Arc::clone(&self.shared);
+        let heartbeat = || locked(&writer).pulse();
+        let claim = locked(&writer).claim;
+
+        let image = match self.load_or_discard(local, claim, &heartbeat)? {
+            Some(journal) => {
+                self.continue_from(&journal, local, if_behind, &heartbeat)?;
+                journal.image
             }
-            read => read?,
+            None => Image::default(),
         };
-        if let Some(found) = &found {
-            self.continue_from(found, (before, if_behind), &pulse)?;
+
+        // The first round compares every folder of the image with the directory.
+        self.mark_root_and_removals_dirty()?;
+        for folder in image.0.keys() {
+            self.touched.insert(scope_of_folder(folder));
         }
-        let image = found.unwrap_or_default().image;
-        let of_image =
-            image.0.keys().map(|folder| folder.split_once('/').map_or("", |(_, table)| table).to_owned());
-        self.touched.extend(of_image.chain(shared.dir.removals()?).chain([String::new()]));
         *locked(&shared.image) = image;
-        let mut pen = locked(&pen);
-        let is_covered = before.is_covered && shared.settings.ack == Ack::Bucket;
+
+        let mut writer = locked(&writer);
+        let is_covered = local.is_covered && shared.settings.ack == Ack::Bucket;
         // The next start must not restore the directory again, because it may have acknowledged records by then.
-        Standing { end: (claim, pen.last + 1), is_covered }.save(shared.dir.disk())?;
-        (pen.is_covered, self.is_joined) = (Some(is_covered), true);
+        Standing { end: writer.next_position(), is_covered }.save(shared.dir.disk())?;
+        writer.is_covered = Some(is_covered);
+        self.is_joined = true;
         Ok(())
     }
 
-    fn has_had_last_list(&self, before: Standing, own: u64) -> Result<bool, Error> {
-        let listing = self.shared.shelf.list()?;
-        let claim = self.shared.shelf.last_listed(&listing, own)?.unwrap_or(0);
-        Ok(claim < own && before.end >= (claim, listing.last_of(claim)))
+    /// Loads the journal. Returns `None` if there is none, or if it is damaged and this directory can replace it.
+    fn load_or_discard(
+        &self,
+        local: Standing,
+        claim: u64,
+        heartbeat: &(dyn Fn() + Sync),
+    ) -> Result<Option<Found>, Error> {
+        let load_error = match self.load_and_verify(local, claim, heartbeat) {
+            Ok(journal) => return Ok(journal),
+            Err(error) => error,
+        };
+        // A successor's checkpoint deletes objects, which looks like damage. So a failed fencing check takes
+        // precedence.
+        let error = match self.shared.expect_own() {
+            Ok(()) => load_error,
+            Err(fencing_error) => fencing_error,
+        };
+        match error {
+            Error::Tables(error @ sealer::Error::Damaged { .. })
+                if self.has_had_last_list(local, claim)? =>
+            {
+                tracing::warn!(%error, "the journal is damaged, so the directory is copied to the bucket anew");
+                Ok(None)
+            }
+            error => Err(error),
+        }
     }
 
+    fn load_and_verify(
+        &self,
+        local: Standing,
+        claim: u64,
+        heartbeat: &(dyn Fn() + Sync),
+    ) -> Result<Option<Found>, Error> {
+        let Some(journal) = self.shared.shelf.read(claim, heartbeat)? else { return Ok(None) };
+        // A gap in the claims means that other starts have failed, perhaps on damage that only this directory can
+        // repair.
+        if local.end >= journal.end && claim > journal.end.claim + 1 {
+            self.shared.shelf.verify(&journal, heartbeat)?;
+        }
+        Ok(Some(journal))
+    }
+
+    /// Returns whether the directory has reached the last entry of the last claim that wrote a checkpoint. If so,
+    /// discarding the journal loses nothing.
+    fn has_had_last_list(&self, local: Standing, own_claim: u64) -> Result<bool, Error> {
+        let listing = self.shared.shelf.list()?;
+        let claim = self.shared.shelf.last_listed(&listing, own_claim)?.unwrap_or(0);
+        Ok(claim < own_claim && local.end >= listing.last_of(claim))
+    }
+
+    /// Restores whatever the journal has and the directory lacks, or gives up ownership if `if_behind` says so.
     fn continue_from(
         &self,
-        found: &Found,
-        (before, if_behind): (Standing, IfBehind),
-        pulse: &(dyn Fn() + Sync),
+        journal: &Found,
+        local: Standing,
+        if_behind: IfBehind,
+        heartbeat: &(dyn Fn() + Sync),
     ) -> Result<(), Error> {
-        let Shared { dir, shelf, tenure, .. } = &*self.shared;
-        let lacking = if before.end >= found.end {
-            Some(restore::lacking(dir, &found.image, before.is_covered && if_behind == IfBehind::Restore)?)
-        } else {
-            None
-        };
-        match (lacking, if_behind) {
-            (Some(lacking), _) if lacking.is_empty() => Ok(()),
-            (_, IfBehind::GiveUp) => Err(tenure.give_up(format!(
-                "the journal in {} has records that {} lacks: a restart brings both together",
-                shelf.store.url(),
-                dir.root().display()
-            ))),
-            (Some(lacking), IfBehind::Restore) => {
-                tracing::warn!(
-                    tables = lacking.join(" "),
-                    "their logs are lost, damaged or old, and are taken from the journal"
-                );
-                let folders: Vec<String> = lacking.iter().map(|table| format!("{STREAMS}/{table}")).collect();
-                restore::restore(
-                    dir,
-                    shelf,
-                    (found, &folders.iter().map(String::as_str).collect::<Vec<_>>()),
-                    pulse,
-                )
+        let dir = &self.shared.dir;
+        let store = &self.shared.shelf;
+        if local.end < journal.end {
+            // The directory is new or an old copy, or another server has owned the namespace since.
+            if if_behind == IfBehind::GiveUp {
+                return Err(self.give_up_ownership());
             }
-            (None, IfBehind::Restore) => {
-                dir.removals()?.iter().try_for_each(|table| dir.end_removal(table))?;
-                if before.is_covered {
-                    restore::empty(dir)?;
-                }
-                restore::restore_all(dir, shelf, found, pulse)
+            for table in dir.removals()? {
+                dir.end_removal(&table)?;
             }
-        }
-    }
-
-    /// Takes a round. Returns whether it has asked the bucket, and the list of a checkpoint that is due.
-    pub(super) fn take_round(&mut self) -> (bool, Option<(List, u64, Skipped)>) {
-        let (round, marks) = (self.shared.marks.begin(), &Arc::clone(&self.shared).marks);
-        let Some(outcome) = self.ship().transpose() else {
-            marks.end_idle();
-            return (false, None);
-        };
-        marks.end(round, outcome.clone());
-        let list = outcome.ok().and_then(|skipped| Some((self.list_if_due(round)?, round, skipped)));
-        (true, list)
-    }
-
-    /// `None` if there was nothing to put.
-    fn ship(&mut self) -> Result<Option<Skipped>, Error> {
-        let shared = &*Arc::clone(&self.shared);
-        shared.marks.expect_going_on().and_then(|()| shared.tenure.expect_not_lost())?;
-        self.join(shared.before, IfBehind::GiveUp)?;
-        let pen = self.pen()?;
-        self.begin_anew_if_removed(&pen)?;
-        // The entry of a round that has failed may be in the bucket now, and has to be checked even if nothing is new.
-        let is_asked =
-            shared.marks.read(|state| state.is_wanted() || state.failure.is_some()) || self.listed.is_none();
-        locked(&pen).settle()?;
-        let (mut capture, skipped, read) = self.capture(&pen)?;
-        let has_entry = is_asked || !capture.edits.is_empty() || locked(&pen).is_due();
-        if has_entry {
-            self.shared_bytes += upload(shared, &pen, &mut capture, &self.uploaded)?;
-            if self.listed.is_none() {
-                let list = self.list();
-                shared.shelf.put(Name::List(list.claim, list.number), &Draft::new(0).finish(&list))?;
-                (self.listed, locked(&pen).is_listed) = (Some(list.number), true);
+            if local.is_covered {
+                restore::empty(dir)?;
             }
-            // This is the commit point: a successor claims first, and reads the journal afterwards.
-            shared.expect_own()?;
-            locked(&pen).is_covered = Some(shared.settings.ack == Ack::Bucket);
+            return restore::restore_all(dir, store, journal, heartbeat);
         }
-        let now = shared.clock.monotonic();
-        for cut in capture.cuts {
-            cut.log.show_before(cut.next, cut.version);
-            let read_at = self
-                .known
-                .get(&cut.table)
-                .filter(|_| !read.contains(&cut.table))
-                .map_or(now, |known| known.1);
-            self.known.insert(cut.table, (cut.version, read_at));
-        }
-        self.touched.retain(|table| skipped.contains_key(table));
-        Ok(has_entry.then(|| Arc::new(skipped)))
-    }
 
-    /// If somebody has removed the journal, its later entries count for nothing. The next round then copies the whole directory.
-    fn begin_anew_if_removed(&mut self, pen: &Mutex<Pen>) -> Result<(), Error> {
-        let (shared, now) = (&*self.shared, self.shared.clock.monotonic());
-        let is_put = shared.marks.read(|state| !state.is_sweeping && state.sweep_failure.is_none());
-        let Some(number) =
-            self.listed.filter(|_| is_put && now.saturating_sub(self.list_seen_at) >= LIST_EVERY)
-        else {
+        // The directory's position is up to date, but single logs may be lost or damaged.
+        let is_covered = local.is_covered && if_behind == IfBehind::Restore;
+        let tables = restore::lacking(dir, &journal.image, is_covered)?;
+        if tables.is_empty() {
             return Ok(());
-        };
-        let mut pen = locked(pen);
-        if !shared.shelf.has(Name::List(pen.claim, number))? {
-            shared.expect_own().and_then(|()| pen.settle())?;
+        }
+        if if_behind == IfBehind::GiveUp {
+            return Err(self.give_up_ownership());
+        }
+        tracing::warn!(
+            tables = tables.join(" "),
+            "their logs are lost, damaged or old, and are taken from the journal"
+        );
+        let folders: Vec<String> = tables.iter().map(|table| format!("{STREAMS}/{table}")).collect();
+        let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
+        restore::restore(dir, store, journal, &folders, heartbeat)
+    }
+
+    fn give_up_ownership(&self) -> Error {
+        self.shared.tenure.give_up(format!(
+            "the journal in {} has records that {} lacks: a restart brings both together",
+            self.shared.shelf.store.url(),
+            self.shared.dir.root().display()
+        ))
+    }
+
+    /// Schedules a scan of the parts of the directory that have no open log to announce their changes.
+    fn mark_root_and_removals_dirty(&mut self) -> Result<(), Error> {
+        self.touched.tables.extend(self.shared.dir.removals()?);
+        self.touched.insert(ChangeScope::Root);
+        Ok(())
+    }
+
+    /// Runs one replication round, and publishes its outcome to the waiting callers.
+    pub(super) fn take_round(&mut self) -> RoundReport {
+        let round = self.shared.marks.begin();
+        match self.ship() {
+            Ok(None) => {
+                self.shared.marks.end_idle();
+                RoundReport::Idle
+            }
+            Ok(Some(skipped)) => {
+                self.shared.marks.end(round, Ok(Arc::clone(&skipped)));
+                let Some(checkpoint) = self.list_if_due(round) else { return RoundReport::Ended };
+                let round = CommittedRound { number: round, skipped };
+                RoundReport::CheckpointDue(DueCheckpoint { checkpoint, round })
+            }
+            Err(error) => {
+                self.shared.marks.end(round, Err(error));
+                RoundReport::Ended
+            }
+        }
+    }
+
+    /// Captures, uploads and commits the directory's changes. Returns the tables that had to be skipped, or `None` if
+    /// no entry was needed.
+    fn ship(&mut self) -> Result<Option<Skipped>, Error> {
+        let shared = Arc::clone(&self.shared);
+        shared.marks.expect_going_on()?;
+        shared.tenure.expect_not_lost()?;
+        self.join(shared.before, IfBehind::GiveUp)?;
+        let writer = self.pen()?;
+        self.begin_anew_if_removed(&writer)?;
+
+        // After a failed round, its entry may be in the bucket. It needs a fencing check even if nothing is new.
+        let must_commit =
+            shared.marks.read(|state| state.is_wanted() || state.failure.is_some()) || self.listed.is_none();
+        locked(&writer).settle()?;
+        let DirectoryScan { mut capture, skipped, files_read } = self.capture(&writer)?;
+        let needs_entry = must_commit || !capture.edits.is_empty() || locked(&writer).is_due();
+        if needs_entry {
+            self.shared_bytes += upload(&shared, &writer, &mut capture, &self.uploaded)?;
+            if self.listed.is_none() {
+                self.write_initial_checkpoint(&writer)?;
+            }
+            // This fencing check is the commit point: a successor claims first, and reads the journal afterwards.
+            shared.expect_own()?;
+            locked(&writer).is_covered = Some(shared.settings.ack == Ack::Bucket);
+        }
+
+        // The bucket has everything that was captured, so readers may now see those records.
+        let now = shared.clock.monotonic();
+        for captured in capture.cuts {
+            captured.log.show_before(captured.next, captured.version);
+            let files_read_at = match self.known.get(&captured.table) {
+                Some(previous) if !files_read.contains(&captured.table) => previous.files_read_at,
+                _ => now,
+            };
+            self.known.insert(captured.table, ReplicatedLog { version: captured.version, files_read_at });
+        }
+        self.touched.root = false;
+        self.touched.tables.retain(|table| skipped.contains_key(table));
+        Ok(needs_entry.then(|| Arc::new(skipped)))
+    }
+
+    /// Writes the checkpoint that makes this claim's entries count. Unlike a full checkpoint, it rewrites and deletes
+    /// no objects.
+    fn write_initial_checkpoint(&mut self, writer: &Mutex<Pen>) -> Result<(), Error> {
+        let checkpoint = self.list();
+        self.shared.shelf.put(Name::List(checkpoint.position()), &Draft::new(0).finish(&checkpoint))?;
+        self.listed = Some(checkpoint.number);
+        locked(writer).is_listed = true;
+        Ok(())
+    }
+
+    /// Periodically checks that nobody has deleted the journal, because entries are useless without their checkpoint.
+    /// If the checkpoint is gone, forgets all replicated state, so that the round uploads the whole directory.
+    fn begin_anew_if_removed(&mut self, writer: &Mutex<Pen>) -> Result<(), Error> {
+        let now = self.shared.clock.monotonic();
+        let is_checkpoint_written =
+            self.shared.marks.read(|state| !state.is_sweeping && state.sweep_failure.is_none());
+        let Some(number) = self.listed else { return Ok(()) };
+        if !is_checkpoint_written || now.saturating_sub(self.list_seen_at) < LIST_EVERY {
+            return Ok(());
+        }
+        let mut writer = locked(writer);
+        if !self.shared.shelf.has(Name::List(JournalPosition { claim: writer.claim, number }))? {
+            // Fencing first: a successor's checkpoint also deletes this one.
+            self.shared.expect_own()?;
+            writer.settle()?;
             tracing::warn!("somebody has removed the journal, so the directory is copied to the bucket anew");
-            *locked(&shared.image) = Image::default();
-            self.touched.extend(shared.dir.removals()?.into_iter().chain([String::new()]));
-            (self.listed, pen.is_listed, self.known, self.uploaded) = Default::default();
+            *locked(&self.shared.image) = Image::default();
+            self.mark_root_and_removals_dirty()?;
+            self.listed = None;
+            writer.is_listed = false;
+            self.known.clear();
+            self.uploaded = Uploaded::default();
         }
         self.list_seen_at = now;
         Ok(())
     }
 
-    fn capture(&mut self, pen: &Mutex<Pen>) -> Result<Captured, Error> {
-        let (shared, now) = (&*self.shared, self.shared.clock.monotonic());
-        self.touched.extend(shared.dir.take_touched());
-        let (logs, (mut capture, mut skipped, mut read)) = (shared.open_logs(), Captured::default());
+    /// Compares the directory with the image. A stream that fails is skipped and stays dirty, so that it does not hold
+    /// up the others.
+    fn capture(&mut self, writer: &Mutex<Pen>) -> Result<DirectoryScan, Error> {
+        let shared = &*self.shared;
+        let now = shared.clock.monotonic();
+        self.touched.merge(shared.dir.take_touched());
+        let logs = shared.open_logs();
         self.known.retain(|table, _| logs.contains_key(table));
-        shared.expect_disk_well(shared.dir.expect_in_place())?;
+        if let Err(error) = shared.dir.expect_in_place() {
+            return Err(shared.on_disk_failure(error));
+        }
+
+        let mut scan = DirectoryScan::default();
         for (table, log) in &logs {
-            let look = match self
-                .known
-                .get(table)
-                .filter(|(known, _)| Some(known.generation) == log.version().map(|own| own.generation))
-            {
-                None => Look::First,
-                Some(_) if self.touched.contains(table) => Look::Files,
-                Some((known, _)) if Some(*known) == log.version() => continue,
-                Some((_, read_at)) if now.saturating_sub(*read_at) >= FILES_EVERY => Look::Files,
-                Some(_) => Look::Log,
-            };
-            locked(pen).pulse();
-            match capture.add(shared, (table, log), look) {
-                Ok(()) => read.extend((look > Look::Log).then(|| table.clone())),
-                Err(error @ Error::Log(rtrans::Error::Poisoned(_))) if shared.settings.ack == Ack::Bucket => {
-                    shared.expect_disk_well(Err(error))?;
+            let Some(depth) = self.scan_depth(table, log, now) else { continue };
+            locked(writer).pulse();
+            match scan.capture.add(shared, table, log, depth) {
+                Ok(()) => {
+                    if depth > Look::Log {
+                        scan.files_read.insert(table.clone());
+                    }
                 }
-                Err(error) => drop(skipped.insert(table.clone(), error)),
+                Err(error @ Error::Log(rtrans::Error::Poisoned(_))) if shared.settings.ack == Ack::Bucket => {
+                    return Err(shared.on_disk_failure(error));
+                }
+                Err(error) => {
+                    scan.skipped.insert(table.clone(), error);
+                }
             }
         }
-        for table in self.touched.iter().filter(|table| !logs.contains_key(*table)) {
-            if table.is_empty() {
-                capture.add_root(shared)?;
-            } else if !capture.add_closed(shared, table)? {
-                skipped.insert(table.clone(), Error::NoStream("it is not open".to_owned()));
+        if self.touched.root {
+            scan.capture.add_root(shared)?;
+        }
+        for table in self.touched.tables.iter().filter(|table| !logs.contains_key(*table)) {
+            if !scan.capture.add_closed(shared, table)? {
+                scan.skipped.insert(table.clone(), Error::NoStream("it is not open".to_owned()));
             }
         }
-        self.touched.extend(skipped.keys().cloned());
-        Ok((capture, skipped, read))
+        self.touched.tables.extend(scan.skipped.keys().cloned());
+        Ok(scan)
     }
 
-    fn list(&self) -> List {
-        let (claim, number) =
-            self.pen.as_ref().map(|pen| locked(pen)).map_or((0, 0), |pen| (pen.claim, pen.last));
-        List { claim, number, image: locked(&self.shared.image).clone() }
-    }
-
-    fn list_if_due(&mut self, round: u64) -> Option<List> {
-        let last = locked(self.pen.as_ref()?).last;
-        let is_due = self.shared.marks.read(|state| {
-            let is_wanted = (state.swept.0 + 1..=round).contains(&state.sweep_wanted);
-            let may_repeat =
-                state.sweep_failure.is_some() && self.listed.is_some_and(|at| last >= at + ENTRIES_MIN);
-            !state.is_sweeping
-                && (is_wanted || may_repeat || last >= self.due_at || self.shared_bytes >= SHARED_BYTES_MAX)
-        });
-        // Two lists must not have one name.
-        if !is_due || self.listed == Some(last) {
+    /// Returns how much of a stream this round has to scan, or `None` if the stream is unchanged.
+    fn scan_depth(&self, table: &str, log: &StreamLog, now: Duration) -> Option<Look> {
+        let Some(replicated) = self.known.get(table) else { return Some(Look::First) };
+        let generation = log.version().map(|version| version.generation);
+        if generation != Some(replicated.version.generation) {
+            return Some(Look::First);
+        }
+        if self.touched.tables.contains(table) {
+            return Some(Look::Files);
+        }
+        if log.version() == Some(replicated.version) {
             return None;
         }
-        (self.listed, self.due_at, self.shared_bytes) = (Some(last), last + ENTRIES_MAX, 0);
+        if now.saturating_sub(replicated.files_read_at) >= FILES_EVERY {
+            return Some(Look::Files);
+        }
+        Some(Look::Log)
+    }
+
+    /// Returns a copy of the image as of the last entry written.
+    fn list(&self) -> List {
+        let position = match &self.pen {
+            Some(writer) => locked(writer).last_position(),
+            None => JournalPosition::ZERO,
+        };
+        let image = locked(&self.shared.image).clone();
+        List { claim: position.claim, number: position.number, image }
+    }
+
+    /// If a checkpoint is due after this round, marks it as running and returns it.
+    fn list_if_due(&mut self, round: u64) -> Option<List> {
+        let last_entry = locked(self.pen.as_ref()?).last;
+        let is_due = self.shared.marks.read(|state| {
+            let is_requested = (state.swept.number + 1..=round).contains(&state.sweep_wanted);
+            let is_retry_due = state.sweep_failure.is_some()
+                && self.listed.is_some_and(|failed_at| last_entry >= failed_at + ENTRIES_MIN);
+            let is_journal_long = last_entry >= self.due_at || self.shared_bytes >= SHARED_BYTES_MAX;
+            !state.is_sweeping && (is_requested || is_retry_due || is_journal_long)
+        });
+        // A checkpoint is named after its entry, so there can be only one per entry.
+        if !is_due || self.listed == Some(last_entry) {
+            return None;
+        }
+        self.listed = Some(last_entry);
+        self.due_at = last_entry + ENTRIES_MAX;
+        self.shared_bytes = 0;
         self.shared.marks.change(|state| state.is_sweeping = true);
         Some(self.list())
     }
 
-    /// Takes a last round, and says in the bucket that a successor need not wait. No change may be acknowledged from the disk
-    /// after this has begun.
+    /// Runs a final round and writes the handover object, which lets a standby take over without the failover timeout.
+    /// With `--ack disk`, the caller must acknowledge no change once this call has started.
     pub(super) fn say_farewell(&mut self) -> Result<(), Error> {
-        let shared = &*Arc::clone(&self.shared);
-        self.touched.extend(shared.open_logs().into_keys());
+        let shared = Arc::clone(&self.shared);
+        self.touched.tables.extend(shared.open_logs().into_keys());
         shared.marks.want();
-        let (round, outcome) = (shared.marks.begin(), self.ship().map(Option::unwrap_or_default));
+        let round = shared.marks.begin();
+        let outcome = self.ship().map(Option::unwrap_or_default);
         shared.marks.end(round, outcome.clone());
-        let skipped = outcome?.values().find(|why| !matches!(why, Error::NoStream(_))).cloned();
-        skipped.filter(|_| shared.settings.ack == Ack::Disk).map_or(Ok(()), Err)?;
+        let skipped = outcome?;
+        // With `--ack disk`, a skipped stream may have acknowledged records that a successor would lose.
+        if shared.settings.ack == Ack::Disk
+            && let Some(error) = skipped.values().find(|error| !matches!(error, Error::NoStream(_)))
+        {
+            return Err(error.clone());
+        }
         // From here on no checkpoint changes the image.
         shared.marks.change(|state| state.over = Some(Error::Later("the daemon is stopping".to_owned())));
-        let list = self.list();
-        Standing { end: (list.claim, list.number), is_covered: true }.save(shared.dir.disk())?;
-        shared.shelf.put(Name::Farewell(list.claim), &Draft::new(0).finish(&list))
+        let checkpoint = self.list();
+        Standing { end: checkpoint.position(), is_covered: true }.save(shared.dir.disk())?;
+        shared.shelf.put(Name::Farewell(checkpoint.claim), &Draft::new(0).finish(&checkpoint))
     }
 }

@@ -1,6 +1,7 @@
-//! Puts a capture into the bucket: long ranges as parts of their own, and then the entry that names them.
+//! Uploads a capture: first the *parts* (objects with bytes of data files), and then the entry that refers to them.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Mutex;
 
 use host::locked;
@@ -8,88 +9,163 @@ use host::locked;
 use crate::error::Error;
 use crate::site::journal::capture::{Capture, Wanted};
 use crate::site::journal::image::{Edit, Extent, Source};
-use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, Name};
+use crate::site::journal::object::{Draft, EXTENT_BYTES_MAX, Name, Sharing};
 use crate::site::journal::pen::Pen;
 use crate::site::journal::{Shared, local};
 use crate::threads::map_in;
 
-/// A range of so many bytes gets an object of its own, which no checkpoint has to copy.
+/// A range of at least this size gets dedicated objects, which no checkpoint has to rewrite.
 const ALONE_BYTES_MIN: u64 = 4 << 20;
 
-/// The most bytes of data files in an object that several files share.
+/// The limit for the data in an object that several files share.
 const SHARED_BYTES_MAX: u64 = 8 << 20;
 
-/// The long ranges that are in the bucket, and in no entry yet. A large log thus gets there although requests fail.
-pub(super) type Uploaded = Mutex<HashMap<(Vec<u8>, u64, u64), Extent>>;
+/// Dedicated parts that are in the bucket, but in no entry yet. The retry of a failed round reuses them, so that the
+/// upload of a large log makes progress although requests fail.
+pub(super) type Uploaded = Mutex<HashMap<RangeKey, Extent>>;
 
-/// Returns how many bytes it has put into objects that several files share.
+/// Identifies a byte range of a data file across rounds.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct RangeKey {
+    file_head: Vec<u8>,
+    bytes: Range<u64>,
+}
+
+/// The assignment of a capture's ranges to objects. The ranges of each file stay in order.
+#[derive(Debug, Default)]
+struct UploadPlan {
+    /// Large ranges, each of which becomes one part.
+    dedicated: Vec<Wanted>,
+    /// Batches of small ranges, each of which becomes one part.
+    batches: Vec<Vec<Wanted>>,
+    /// The last batch of small ranges, which is stored in the entry itself.
+    inline: Vec<Wanted>,
+}
+
+impl UploadPlan {
+    fn new(ranges: Vec<Wanted>, concurrency: usize) -> UploadPlan {
+        let mut plan = UploadPlan::default();
+        let mut inline_bytes = 0;
+        for range in ranges {
+            if range.size() >= ALONE_BYTES_MIN {
+                plan.dedicated.extend(split_evenly(&range, concurrency));
+                continue;
+            }
+            if inline_bytes + range.size() > SHARED_BYTES_MAX {
+                plan.batches.push(std::mem::take(&mut plan.inline));
+                inline_bytes = 0;
+            }
+            inline_bytes += range.size();
+            plan.inline.push(range);
+        }
+        plan
+    }
+
+    fn small_ranges(&self) -> impl Iterator<Item = &Wanted> {
+        self.batches.iter().flatten().chain(&self.inline)
+    }
+}
+
+/// Splits a large range, because parallel uploads finish sooner than a single long one. The pieces are equal, so that
+/// no short remainder costs another round trip.
+fn split_evenly(range: &Wanted, concurrency: usize) -> Vec<Wanted> {
+    let Range { start, end } = range.bytes;
+    let pieces = (range.size() / ALONE_BYTES_MIN).min(concurrency.max(1) as u64);
+    let piece_len = range.size().div_ceil(pieces).min(EXTENT_BYTES_MAX);
+    (start..end)
+        .step_by(usize::try_from(piece_len).unwrap_or(usize::MAX))
+        .map(|offset| Wanted { bytes: offset..end.min(offset + piece_len), ..range.clone() })
+        .collect()
+}
+
+/// Writes the capture as the next entry. Returns the number of bytes that went into shared objects.
 pub(super) fn upload(
     shared: &Shared,
-    pen: &Mutex<Pen>,
+    writer: &Mutex<Pen>,
     capture: &mut Capture,
     uploaded: &Uploaded,
 ) -> Result<u64, Error> {
-    let (mut alone, mut packs, mut filled) = (Vec::new(), vec![Vec::new()], 0);
-    for range in std::mem::take(&mut capture.ranges) {
-        let (start, end) = (range.bytes.start, range.bytes.end);
-        if end - start >= ALONE_BYTES_MIN {
-            // Several short puts at a time end sooner than a long one. A short rest would take a turn of its own.
-            let puts = ((end - start) / ALONE_BYTES_MIN).min(shared.shelf.large.max(1) as u64);
-            let len = (end - start).div_ceil(puts).min(EXTENT_BYTES_MAX);
-            let starts = (start..end).step_by(usize::try_from(len).unwrap_or(usize::MAX));
-            alone.extend(starts.map(|at| Wanted { bytes: at..end.min(at + len), ..range.clone() }));
-            continue;
-        }
-        if filled + end - start > SHARED_BYTES_MAX {
-            packs.push(Vec::new());
-            filled = 0;
-        }
-        filled += end - start;
-        packs.last_mut().into_iter().for_each(|pack| pack.push(range.clone()));
-    }
-    let shared_bytes = packs.iter().flatten().map(|range| range.bytes.end - range.bytes.start).sum();
-    let last = packs.pop().unwrap_or_default();
-    let put = |ranges: &[Wanted], is_shared| {
-        let source = {
-            let mut pen = locked(pen);
-            pen.pulse();
-            pen.source(shared.next_part())
-        };
-        let (draft, extents) = read(shared, ranges, (source, is_shared))?;
-        shared.shelf.put(Name::Part(source), &draft.finish(&())).map(|()| extents)
-    };
-    // Each turn of puts waits for the bucket, so as many go at a time as fit into the memory of the longest objects.
-    let longest = alone.iter().map(|range| range.bytes.end - range.bytes.start).max().unwrap_or(1);
-    let threads = usize::try_from(shared.shelf.large as u64 * EXTENT_BYTES_MAX / longest).unwrap_or(1);
-    let of_alone = map_in(threads, &alone, |range| {
-        let key = (range.file.head.0.clone(), range.bytes.start, range.bytes.end);
-        if let Some(known) = locked(uploaded).get(&key) {
-            return Ok(vec![*known]);
-        }
-        let extents = put(std::slice::from_ref(range), false)?;
-        locked(uploaded).extend(extents.first().map(|extent| (key, *extent)));
-        Ok(extents)
-    })?;
-    let of_packs = map_in(shared.shelf.large, &packs, |pack| put(pack, true))?;
-    let mut pen = locked(pen);
-    pen.settle()?;
-    let (draft, of_last) = read(shared, &last, (pen.source(0), true))?;
-    let ranges = alone.iter().chain(packs.iter().flatten()).chain(&last);
-    for (range, extent) in ranges.zip(of_alone.into_iter().chain(of_packs).flatten().chain(of_last)) {
-        if let Some(Edit::Log { grown, .. }) = capture.edits.get_mut(range.edit) {
-            grown.get_mut(&range.number).into_iter().for_each(|file| file.extents.push(extent));
+    let concurrency = shared.shelf.large;
+    let plan = UploadPlan::new(std::mem::take(&mut capture.ranges), concurrency);
+    let shared_bytes = plan.small_ranges().map(Wanted::size).sum();
+
+    // The memory budget allows `concurrency` parts of the maximum size, so smaller parts can use more threads.
+    let longest = plan.dedicated.iter().map(Wanted::size).max().unwrap_or(1);
+    let threads = usize::try_from(concurrency as u64 * EXTENT_BYTES_MAX / longest).unwrap_or(1);
+    let dedicated_extents =
+        map_in(threads, &plan.dedicated, |range| upload_dedicated(shared, writer, range, uploaded))?;
+    let batch_extents =
+        map_in(concurrency, &plan.batches, |batch| upload_part(shared, writer, batch, Sharing::Shared))?;
+
+    // The lock is held from here on, so that no heartbeat takes the entry number that the inline extents refer to.
+    let mut writer = locked(writer);
+    writer.settle()?;
+    let (builder, inline_extents) =
+        read(shared, &plan.inline, writer.source(Source::ENTRY_PART), Sharing::Shared)?;
+
+    // Both sequences have the same order: dedicated parts, batches, inline ranges.
+    let ranges = plan.dedicated.iter().chain(plan.small_ranges());
+    let extents = dedicated_extents.into_iter().chain(batch_extents).flatten().chain(inline_extents);
+    for (range, extent) in ranges.zip(extents) {
+        if let Some(Edit::Log { grown, .. }) = capture.edits.get_mut(range.edit)
+            && let Some(file) = grown.get_mut(&range.number)
+        {
+            file.extents.push(extent);
         }
     }
     locked(uploaded).clear();
-    pen.put(draft, std::mem::take(&mut capture.edits)).map(|()| shared_bytes)
+    writer.put(builder, std::mem::take(&mut capture.edits))?;
+    Ok(shared_bytes)
 }
 
-fn read(shared: &Shared, ranges: &[Wanted], source: (Source, bool)) -> Result<(Draft, Vec<Extent>), Error> {
-    let mut draft = Draft::new(ranges.iter().map(|range| range.bytes.end - range.bytes.start).sum());
-    let add = |Wanted { folder, file, bytes, .. }: &Wanted| {
-        let opened = local::open(shared.dir.disk(), folder, file)?;
-        draft.add(source, bytes.end - bytes.start, |into| Ok(opened.read_exact_at(into, bytes.start)?))
+/// Uploads a large range as its own part, unless a failed round has done so already.
+fn upload_dedicated(
+    shared: &Shared,
+    writer: &Mutex<Pen>,
+    range: &Wanted,
+    uploaded: &Uploaded,
+) -> Result<Vec<Extent>, Error> {
+    let key = RangeKey { file_head: range.file.head.0.clone(), bytes: range.bytes.clone() };
+    if let Some(extent) = locked(uploaded).get(&key) {
+        return Ok(vec![*extent]);
+    }
+    let extents = upload_part(shared, writer, std::slice::from_ref(range), Sharing::Dedicated)?;
+    if let Some(extent) = extents.first() {
+        locked(uploaded).insert(key, *extent);
+    }
+    Ok(extents)
+}
+
+/// Uploads ranges as one part, after a heartbeat if one is due. Returns an extent for each range.
+fn upload_part(
+    shared: &Shared,
+    writer: &Mutex<Pen>,
+    ranges: &[Wanted],
+    sharing: Sharing,
+) -> Result<Vec<Extent>, Error> {
+    let id = {
+        let mut writer = locked(writer);
+        writer.pulse();
+        writer.source(shared.next_part())
     };
-    let extents = ranges.iter().map(add).collect::<Result<_, _>>()?;
-    Ok((draft, extents))
+    let (builder, extents) = read(shared, ranges, id, sharing)?;
+    shared.shelf.put(Name::Part(id), &builder.finish(&()))?;
+    Ok(extents)
+}
+
+/// Reads ranges from the disk into a new object. Returns an extent for each range.
+fn read(
+    shared: &Shared,
+    ranges: &[Wanted],
+    id: Source,
+    sharing: Sharing,
+) -> Result<(Draft, Vec<Extent>), Error> {
+    let mut builder = Draft::new(ranges.iter().map(Wanted::size).sum());
+    let mut extents = Vec::new();
+    for range in ranges {
+        let file = local::open(shared.dir.disk(), &range.folder, &range.file)?;
+        let read_into = |buffer: &mut [u8]| Ok(file.read_exact_at(buffer, range.bytes.start)?);
+        extents.push(builder.add(id, sharing, range.size(), read_into)?);
+    }
+    Ok((builder, extents))
 }

@@ -1,4 +1,5 @@
-//! A bucket in memory. Each machine has its own way to it, on which a request can fail, arrive late, or stall its caller.
+//! An in-memory bucket with fault injection. Each machine has its own client, whose requests can fail, arrive late, or
+//! stall.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, SyncSender};
@@ -13,7 +14,7 @@ type Objects = BTreeMap<String, Bytes>;
 #[derive(Debug, Default)]
 pub(super) struct Bucket {
     pub(super) objects: Mutex<Objects>,
-    /// The requests that their senders have given up, and that are still under way.
+    /// Writes that have timed out for their senders, but are still in flight.
     late: Mutex<Vec<Write>>,
 }
 
@@ -28,18 +29,18 @@ enum Write {
 pub(super) enum Fault {
     /// The request never arrives.
     Dropped,
-    /// It arrives, and its answer does not.
+    /// The request arrives, but the response is lost.
     Unanswered,
-    /// It arrives with [`Bucket::deliver`].
+    /// The request arrives only with [`Bucket::deliver_delayed`].
     Late,
-    /// Its caller says so, and stands still before the request until it is told to go on.
+    /// The caller signals that it has stalled, and blocks before the request until it is told to resume.
     Stall(SyncSender<bool>, Receiver<()>),
 }
 
 #[derive(Debug)]
 pub(super) struct Way {
     pub(super) bucket: Arc<Bucket>,
-    /// It strikes after so many requests.
+    /// The fault to inject, and the number of requests that succeed before it.
     pub(super) fault: Mutex<Option<(u64, Fault)>>,
 }
 
@@ -60,26 +61,31 @@ impl Bucket {
         Created::Now
     }
 
-    /// Returns the rest of each name in a directory.
+    /// Returns the names below a directory, relative to it.
     pub(super) fn below(&self, directory: &str) -> Vec<String> {
-        let start = if directory.is_empty() {
+        let prefix = if directory.is_empty() {
             String::new()
         } else {
             format!("{}/", directory.trim_end_matches('/'))
         };
-        locked(&self.objects).keys().filter_map(|name| Some(name.strip_prefix(&start)?.to_owned())).collect()
+        locked(&self.objects).keys().filter_map(|name| Some(name.strip_prefix(&prefix)?.to_owned())).collect()
     }
 }
 
 impl Way {
     fn next_fault(&self) -> Option<Fault> {
         let mut planned = locked(&self.fault);
-        let due = planned.take_if(|(left, _)| std::mem::replace(left, left.saturating_sub(1)) == 0);
+        let (requests_left, _) = planned.as_mut()?;
+        if *requests_left > 0 {
+            *requests_left -= 1;
+            return None;
+        }
+        let (_, fault) = planned.take()?;
         drop(planned);
-        match due?.1 {
-            Fault::Stall(stalled, go_on) => {
+        match fault {
+            Fault::Stall(stalled, resume) => {
                 stalled.send(true).unwrap();
-                go_on.recv().unwrap();
+                resume.recv().unwrap();
                 None
             }
             fault => Some(fault),
@@ -97,7 +103,10 @@ impl Way {
     }
 
     fn read<T>(&self, read: impl FnOnce(&Bucket) -> T) -> Result<T, Error> {
-        self.next_fault().map_or_else(|| Ok(read(&self.bucket)), |_| Err(silence()))
+        match self.next_fault() {
+            Some(_) => Err(silence()),
+            None => Ok(read(&self.bucket)),
+        }
     }
 }
 
@@ -138,7 +147,7 @@ impl Place for Way {
 
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
         let names = self.read(|bucket| bucket.below(directory))?;
-        let whole = |name: &String| format!("{}/{name}", directory.trim_end_matches('/'));
-        self.write(Write::Remove(names.iter().map(whole).collect())).map(drop)
+        let full_name = |name: &String| format!("{}/{name}", directory.trim_end_matches('/'));
+        self.write(Write::Remove(names.iter().map(full_name).collect())).map(drop)
     }
 }

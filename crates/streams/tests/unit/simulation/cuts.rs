@@ -1,4 +1,4 @@
-//! Cuts the power at each call of the disk while an old copy of a directory gets the numbers of its table.
+//! Cuts the power at every disk call while an old copy of a directory renumbers its records to continue the table.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,8 @@ fn append(world: &World, machine: &Machine, uids: RangeInclusive<u64>) -> Vec<u6
     uids.map(|uid| world.change(machine, NAME, keyed(uid)).unwrap().first.unwrap().get()).collect()
 }
 
-/// The first machine has 4 to 6 unsealed, and has accepted the erasure of 5. The second one gives these numbers to others.
+/// Builds diverged histories. The first machine has records 4 to 6 unsealed, and has accepted the erasure of 5. The
+/// second machine takes over, and gives these ids to other records.
 fn two_histories() -> (World, SimDisk) {
     let world = World::new();
     let first = world.start(&SimDisk::new(1), IfClaimed::Refuse).unwrap();
@@ -43,17 +44,17 @@ fn a_directory_that_comes_back_keeps_its_records_keys_positions_and_erasures_whe
         drop(world.start(&disk, IfClaimed::TakeOver));
         let was_cut = disk.calls() >= cut;
         disk.crash();
-        let back = world.start(&disk, IfClaimed::TakeOver).unwrap();
-        assert_eq!(back.position_of("mailer", NAME), Some(8));
-        assert_eq!(append(&world, &back, 6..=7), [10, 11], "a repeat gets the new number of its record");
-        world.wait(back.streams.change(To::All, ForgetGroup("mailer".to_owned()))).unwrap();
-        world.settle(&back);
-        let rows: Vec<_> = world.rows(&back.streams.find(NAME).unwrap()).into_iter().collect();
+        let restarted = world.start(&disk, IfClaimed::TakeOver).unwrap();
+        assert_eq!(restarted.position_of("mailer", NAME), Some(8));
+        assert_eq!(append(&world, &restarted, 6..=7), [10, 11], "a repeat gets the new number of its record");
+        world.wait(restarted.streams.change(To::All, ForgetGroup("mailer".to_owned()))).unwrap();
+        world.settle(&restarted);
+        let rows: Vec<_> = world.rows(&restarted.streams.find(NAME).unwrap()).into_iter().collect();
         assert_eq!(
             rows,
             [(1, 1), (2, 2), (3, 3), (4, 8), (6, 10), (7, 11), (11, 4), (12, 5), (13, 6), (14, 7)]
         );
-        assert_eq!(back.streams.health(), []);
+        assert_eq!(restarted.streams.health(), []);
         assert!(
             disk.files().unwrap().iter().all(|(_, bytes)| !String::from_utf8_lossy(bytes).contains("<5>"))
         );

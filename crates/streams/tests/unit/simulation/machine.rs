@@ -1,4 +1,4 @@
-//! `Machine`: the named streams of one daemon, whose tasks are run by hand.
+//! `Machine`: the named streams of one simulated server, whose background tasks the test runs step by step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,16 +46,16 @@ impl World {
         }
     }
 
-    /// Returns the same world for another thread.
+    /// Returns a handle to the same clock and bucket, with its own runtime for another thread.
     pub(super) fn sharing(&self) -> World {
         World { time: self.time.clone(), bucket: self.bucket.clone(), ..World::new() }
     }
 
     pub(super) fn start(&self, disk: &SimDisk, if_claimed: IfClaimed) -> Result<Machine, Error> {
-        // Two logs that begin in the same microsecond could not be told apart.
+        // Two logs that are created in the same microsecond would be indistinguishable.
         self.time.advance(Duration::from_millis(1));
         let streams = Streams::by_hand(&Scratch::in_memory(64 << 20), &self.time.clock());
-        let site = Site {
+        let config = Site {
             dir: disk.disk().root().to_owned(),
             store: Store::on_disk("file:///no/such/bucket", &self.bucket.disk())?,
             is_store_in_dir: false,
@@ -65,13 +65,10 @@ impl World {
             door: None,
             journal: None,
         };
-        let rules = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
-        streams.enter_dir(
-            site,
-            StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())))?,
-            rules.clone(),
-        )?;
-        streams.configure(rules, Arc::new(NoCopies));
+        let defaults = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
+        let dir = StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())))?;
+        streams.enter_dir(config, dir, defaults.clone())?;
+        streams.configure(defaults, Arc::new(NoCopies));
         Ok(Machine { disk: disk.clone(), streams })
     }
 
@@ -89,7 +86,7 @@ impl World {
         self.wait(machine.streams.change(To::Name(name), change))
     }
 
-    /// Lets every task take turns, until all records are sealed and all dead files are gone.
+    /// Runs all background tasks until all records are sealed and all dead files are deleted.
     pub(super) fn settle(&self, machine: &Machine) {
         for _ in 0..4 {
             drop(self.wait(machine.streams.look_at_store(false)));
@@ -100,19 +97,18 @@ impl World {
         }
     }
 
-    /// Returns the number of each row by its `uid`, and checks that the log gives the same record that number.
+    /// Returns the record id of each row by `uid`, and checks that the log has the same record under that id.
     pub(super) fn rows(&self, stream: &Stream) -> BTreeMap<u64, u64> {
-        let (table, log, mut rows) =
-            (self.wait(stream.newest_rows(usize::MAX)).unwrap(), stream.reader().unwrap(), BTreeMap::new());
+        let table = self.wait(stream.newest_rows(usize::MAX)).unwrap();
+        let log = stream.reader().unwrap();
+        let mut rows = BTreeMap::new();
         for row in &table.rows {
             let cell = |name| {
-                row[table.columns.iter().position(|own| own == name).unwrap()]
-                    .as_ref()
-                    .unwrap()
-                    .parse::<u64>()
-                    .unwrap()
+                let index = table.columns.iter().position(|column| column == name).unwrap();
+                row[index].as_ref().unwrap().parse::<u64>().unwrap()
             };
-            let (uid, number) = (cell("uid"), cell("_record"));
+            let uid = cell("uid");
+            let number = cell("_record");
             assert_eq!(rows.insert(uid, number), None, "{uid} has two rows");
             if let Some(id) = rtrans::TransId::new(number).filter(|id| *id >= log.first_id()) {
                 assert_eq!(
@@ -144,7 +140,7 @@ pub(super) fn take_turn(stream: &Stream, task: u64) {
 }
 
 impl World {
-    /// Lets a group commit that it has read a record.
+    /// Commits a group's offset, so that `last` is the last record that the group has read.
     pub(super) fn commit(&self, machine: &Machine, name: &str, group: &str, last: u64) -> Result<(), Error> {
         let offset = crate::Offset {
             partition: 0,

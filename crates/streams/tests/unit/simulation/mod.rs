@@ -1,5 +1,5 @@
-//! Drives named streams on simulated disks: a seed chooses the changes, the steps of the tasks, the faults and the power cuts.
-//! Machines take the namespace from each other, also with old copies of a directory.
+//! Deterministic simulation of named streams. A seed chooses the changes, the steps of the background tasks, the faults
+//! and the power cuts. Machines take the namespace from each other, sometimes with old copies of a directory.
 
 mod bucket;
 mod cuts;
@@ -12,7 +12,10 @@ use host::sim::repetitions;
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    number("LOGHOLD_SEED").map_or(0..number("LOGHOLD_SEEDS").unwrap_or(count), |seed| seed..seed + 1)
+    match number("LOGHOLD_SEED") {
+        Some(seed) => seed..seed + 1,
+        None => 0..number("LOGHOLD_SEEDS").unwrap_or(count),
+    }
 }
 
 #[test]
@@ -25,14 +28,14 @@ fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledg
 }
 
 #[test]
-fn an_owner_that_is_overtaken_within_a_checkpoint_removes_nothing_that_its_successor_needs() {
+fn an_owner_that_is_fenced_during_a_checkpoint_removes_nothing_that_its_successor_needs() {
     let appends = failover::Run::new(1).appends_before_checkpoint();
     let requests = (0..100).take_while(|after| failover::Run::new(1).stall_after(appends, *after)).count();
     assert!(requests > 20, "the checkpoint has removed nothing");
 }
 
 #[test]
-fn an_entry_without_an_answer_is_shown_to_no_reader_and_hides_no_later_change() {
+fn an_entry_without_a_response_is_shown_to_no_reader_and_hides_no_later_change() {
     for dies_at_once in [false, true] {
         for fault in [bucket::Fault::Dropped, bucket::Fault::Unanswered, bucket::Fault::Late] {
             failover::Run::new(1).fail_entry(fault, dies_at_once);
@@ -51,7 +54,7 @@ fn an_owner_writes_its_journal_anew_if_somebody_has_removed_it() {
 }
 
 #[test]
-fn whatever_people_and_machines_do_each_row_is_there_once_under_its_number_and_no_erased_or_removed_one_is() {
+fn whatever_people_and_machines_do_each_row_is_there_once_under_its_id_and_no_erased_or_removed_one_is() {
     for seed in seeds(repetitions(12, 150)) {
         println!("LOGHOLD_SEED={seed}");
         run::Run::new(seed).take(150);

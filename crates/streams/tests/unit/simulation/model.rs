@@ -1,14 +1,15 @@
-//! `Life`: what the answers have promised about one stream, from its making to its removal. Pure.
+//! `StreamModel`: what the responses have guaranteed about one stream, from its creation to its removal. Pure.
 
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Life {
-    /// Known once the stream was seen.
+    /// The stream's id, once it has been observed.
     pub(super) id: Option<String>,
-    /// By the `uid` of each record that was sent.
+    /// Every record that was sent, by `uid`.
     pub(super) rows: BTreeMap<u64, Row>,
-    /// The last decisions that were confirmed. `None` after one whose answer was a failure.
+    /// The last acknowledged pin, log retention and group offset. Each is `None` after a failed update, whose effect is
+    /// unknown.
     pub(super) pin: Option<&'static str>,
     pub(super) keep: Option<&'static str>,
     pub(super) position: Option<u64>,
@@ -17,24 +18,25 @@ pub(super) struct Life {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) fate: Fate,
-    /// `None` until an answer or a query has shown it.
+    /// The record id. `None` until a response or a query has revealed it.
     pub(super) number: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     There,
-    /// Its append or its erasure has no answer, or the erasure was lost with its machine.
+    /// The row may or may not exist: its append or erasure was not acknowledged, or the erasure was lost with its
+    /// machine.
     InDoubt,
-    /// Its erasure was accepted.
+    /// The row's erasure was accepted, but may not have finished.
     Leaving,
     Erased,
-    /// It was only on a machine that is lost.
+    /// The record existed only on a machine that is lost.
     Lost,
 }
 
 impl Life {
-    /// Compares a table with the promises, and learns what they had left open.
+    /// Checks a table against the model, and updates the model with what it had left undetermined.
     pub(super) fn expect(&mut self, table: &BTreeMap<u64, u64>) {
         assert_eq!(
             table.keys().find(|uid| !self.rows.contains_key(uid)),
@@ -55,7 +57,8 @@ impl Life {
         }
     }
 
-    /// Follows a take-over of a table whose chunks end with this record. The new machine may have an old copy of a directory.
+    /// Updates the model for a failover, where `sealed` is the last sealed record id. `copy` is the model of the old
+    /// directory that the new machine starts with, if any.
     pub(super) fn move_to(&mut self, sealed: u64, copy: Option<&Life>) {
         let copy = copy.filter(|copy| copy.id == self.id);
         for (uid, row) in &mut self.rows {
@@ -71,7 +74,9 @@ impl Life {
                 (_, None) if !is_sealed => Fate::Lost,
                 _ => Fate::There,
             };
-            row.number = row.number.filter(|_| is_sealed);
+            if !is_sealed {
+                row.number = None;
+            }
         }
         self.position = None;
     }

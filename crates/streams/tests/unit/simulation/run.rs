@@ -18,7 +18,7 @@ pub(super) struct Run {
     world: World,
     machine: Machine,
     lives: [Life; 2],
-    /// A copy of a directory, with what was promised when it was made.
+    /// A copy of the directory, with the models as they were when it was taken.
     copy: Option<(SimDisk, [Life; 2])>,
     /// The ids of the streams that were removed.
     removed: BTreeSet<String>,
@@ -42,109 +42,117 @@ impl Run {
 
     pub(super) fn take(mut self, operations: u64) {
         for _ in 0..operations {
-            let which = usize::from(self.random.once_in(3));
+            let stream_index = usize::from(self.random.once_in(3));
             match self.random.below(40) {
-                0 => self.remove(which),
+                0 => self.remove(stream_index),
                 1 | 2 => self.copy_directory(),
                 3..=5 => self.take_over(),
-                6..=9 => self.with_power_cut(which),
-                10..=12 => self.with_failing_bucket(which),
+                6..=9 => self.with_power_cut(stream_index),
+                10..=12 => self.with_failing_bucket(stream_index),
                 13..=16 => self.check(),
-                _ => self.ordinary(which),
+                _ => self.ordinary(stream_index),
             }
         }
         self.finish();
     }
 
-    fn ordinary(&mut self, which: usize) {
+    fn ordinary(&mut self, stream_index: usize) {
         match self.random.below(20) {
-            0..=6 => self.append(which),
-            7 | 8 => self.erase(which),
-            9 => self.pin(which),
-            10 => self.set(which),
-            11 => self.commit(which),
+            0..=6 => self.append(stream_index),
+            7 | 8 => self.erase(stream_index),
+            9 => self.pin(stream_index),
+            10 => self.set(stream_index),
+            11 => self.commit(stream_index),
             12 => self.world.time.advance(Duration::from_secs(self.random.below(15))),
             _ => {
                 let task = self.random.below(TASKS + 3) % TASKS;
-                self.machine.streams.find(NAMES[which]).iter().for_each(|stream| take_turn(stream, task));
+                if let Ok(stream) = self.machine.streams.find(NAMES[stream_index]) {
+                    take_turn(&stream, task);
+                }
             }
         }
     }
 
-    fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
-        all.get(usize::try_from(self.random.below(all.len().max(1) as u64)).unwrap()).copied()
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
+        choices.get(usize::try_from(self.random.below(choices.len().max(1) as u64)).unwrap()).copied()
     }
 
-    fn append(&mut self, which: usize) {
+    fn append(&mut self, stream_index: usize) {
         let uids = self.uids + 1..=self.uids + 1 + self.random.below(3);
         self.uids = *uids.end();
         let body = uids.clone().map(record).collect::<Vec<_>>().join("\n");
         let key = self.random.once_in(2).then(|| self.uids.to_string());
         let appended = self.world.change(
             &self.machine,
-            NAMES[which],
+            NAMES[stream_index],
             Append { form: Form::Lines, key, ..Append::of(body) },
         );
         let first = appended.ok().map(|appended| appended.first.unwrap().get());
-        println!("{uids:?} to {}: {first:?}", NAMES[which]);
-        for (uid, place) in uids.zip(0..) {
+        println!("{uids:?} to {}: {first:?}", NAMES[stream_index]);
+        for (uid, offset) in uids.zip(0..) {
             let fate = if first.is_some() { Fate::There } else { Fate::InDoubt };
-            self.lives[which].rows.insert(uid, Row { fate, number: first.map(|first| first + place) });
+            self.lives[stream_index]
+                .rows
+                .insert(uid, Row { fate, number: first.map(|first| first + offset) });
         }
     }
 
-    fn erase(&mut self, which: usize) {
-        let known = self.lives[which].rows.iter().rev().filter(|(_, row)| row.fate == Fate::There);
-        let known: Vec<_> = known.filter_map(|(uid, row)| Some((*uid, row.number?))).take(6).collect();
-        let Some((uid, number)) = self.pick(&known) else { return };
-        let erased = self.world.change(&self.machine, NAMES[which], Erase(vec![number], None));
+    fn erase(&mut self, stream_index: usize) {
+        let candidates =
+            self.lives[stream_index].rows.iter().rev().filter(|(_, row)| row.fate == Fate::There);
+        let candidates: Vec<_> =
+            candidates.filter_map(|(uid, row)| Some((*uid, row.number?))).take(6).collect();
+        let Some((uid, number)) = self.pick(&candidates) else { return };
+        let erased = self.world.change(&self.machine, NAMES[stream_index], Erase(vec![number], None));
         println!("erase {uid} as {number}: {erased:?}");
-        self.lives[which].rows.get_mut(&uid).unwrap().fate =
+        self.lives[stream_index].rows.get_mut(&uid).unwrap().fate =
             if erased.is_ok() { Fate::Leaving } else { Fate::InDoubt };
     }
 
-    fn pin(&mut self, which: usize) {
+    fn pin(&mut self, stream_index: usize) {
         let kind = self.pick(&["text", "long", "double"]).unwrap();
-        let pinned = self.world.change(&self.machine, NAMES[which], Pin::new("zip", kind).unwrap());
-        println!("pin {kind} in {}: {pinned:?}", NAMES[which]);
-        self.lives[which].pin = pinned.ok().map(|()| kind);
+        let pinned = self.world.change(&self.machine, NAMES[stream_index], Pin::new("zip", kind).unwrap());
+        println!("pin {kind} in {}: {pinned:?}", NAMES[stream_index]);
+        self.lives[stream_index].pin = pinned.ok().map(|()| kind);
     }
 
-    fn set(&mut self, which: usize) {
+    fn set(&mut self, stream_index: usize) {
         let keep = self.pick(&["unseen", "30s", "all"]).unwrap();
         let set = Set(vec![Setting::parse("keep", keep).unwrap()], Consent::Missing);
-        self.lives[which].keep = self.world.change(&self.machine, NAMES[which], set).ok().map(|_| keep);
+        self.lives[stream_index].keep =
+            self.world.change(&self.machine, NAMES[stream_index], set).ok().map(|_| keep);
     }
 
-    fn commit(&mut self, which: usize) {
-        let Ok(log) = self.machine.streams.find(NAMES[which]).and_then(|stream| stream.reader()) else {
+    fn commit(&mut self, stream_index: usize) {
+        let Ok(log) = self.machine.streams.find(NAMES[stream_index]).and_then(|stream| stream.reader())
+        else {
             return;
         };
         let last =
             (log.next_id().get() - 1).saturating_sub(self.random.below(3)).max(log.first_id().get() - 1);
-        self.lives[which].position =
-            self.world.commit(&self.machine, NAMES[which], GROUP, last).ok().map(|()| last);
+        self.lives[stream_index].position =
+            self.world.commit(&self.machine, NAMES[stream_index], GROUP, last).ok().map(|()| last);
     }
 
-    /// A removal that has no answer is repeated, as a person would do.
-    fn remove(&mut self, which: usize) {
-        println!("remove {}", NAMES[which]);
+    /// Removes a stream. An unacknowledged removal is retried, as an operator would do.
+    fn remove(&mut self, stream_index: usize) {
+        println!("remove {}", NAMES[stream_index]);
         self.check();
         if self.random.once_in(2) {
             self.machine.disk.crash_at(self.machine.disk.calls() + 1 + self.random.below(20));
-            drop(self.world.change(&self.machine, NAMES[which], Remove));
+            drop(self.world.change(&self.machine, NAMES[stream_index], Remove));
             self.restart();
         }
-        let removed = self.world.change(&self.machine, NAMES[which], Remove);
+        let removed = self.world.change(&self.machine, NAMES[stream_index], Remove);
         assert!(matches!(removed, Ok(()) | Err(Error::NoStream(_))), "{removed:?}");
         self.world.wait(self.machine.streams.look_at_store(false)).unwrap();
-        self.removed.extend(std::mem::take(&mut self.lives[which]).id);
+        self.removed.extend(std::mem::take(&mut self.lives[stream_index]).id);
     }
 
-    fn with_power_cut(&mut self, which: usize) {
+    fn with_power_cut(&mut self, stream_index: usize) {
         println!("the power will be cut");
         self.machine.disk.crash_at(self.machine.disk.calls() + 1 + self.random.below(60));
-        (0..3).for_each(|_| self.ordinary(which));
+        (0..3).for_each(|_| self.ordinary(stream_index));
         self.restart();
     }
 
@@ -153,12 +161,12 @@ impl Run {
         self.machine = self.world.start(&self.machine.disk, IfClaimed::Refuse).unwrap();
     }
 
-    fn with_failing_bucket(&mut self, which: usize) {
+    fn with_failing_bucket(&mut self, stream_index: usize) {
         println!("the bucket will fail");
-        let (bucket, call) =
-            (self.world.bucket.clone(), self.world.bucket.calls() + 1 + self.random.below(80));
+        let bucket = self.world.bucket.clone();
+        let call = bucket.calls() + 1 + self.random.below(80);
         bucket.fail_call(call, Fault::Emfile, Times::Once);
-        (0..3).for_each(|_| self.ordinary(which));
+        (0..3).for_each(|_| self.ordinary(stream_index));
         while bucket.calls() < call {
             drop(bucket.disk().space());
         }
@@ -167,7 +175,7 @@ impl Run {
     fn copy_directory(&mut self) {
         println!("copy the directory");
         self.check();
-        // Until its card is in the store, nobody could tell that a later stream has replaced this one.
+        // Until a stream's metadata is in the store, nobody could detect that a later stream has replaced it.
         self.machine.streams.named().iter().for_each(|stream| stream.own().unwrap().named.publish().unwrap());
         self.copy = Some((self.machine.disk.fork(), self.lives.clone()));
     }
@@ -178,12 +186,12 @@ impl Run {
         println!("take over, with a copy: {}", copy.is_some());
         let disk = copy.as_ref().map_or_else(|| SimDisk::new(self.random.next()), |(disk, _)| disk.fork());
         disk.crash();
-        for (which, life) in self.lives.iter_mut().enumerate() {
-            let Ok(stream) = self.machine.streams.find(NAMES[which]) else { continue };
+        for (stream_index, model) in self.lives.iter_mut().enumerate() {
+            let Ok(stream) = self.machine.streams.find(NAMES[stream_index]) else { continue };
             let named = &stream.own().unwrap().named;
             named.publish().unwrap();
             let sealed = SealedTables::of(&named.table_store()).look().unwrap().last_sealed();
-            life.move_to(sealed, copy.as_ref().map(|(_, lives)| &lives[which]));
+            model.move_to(sealed, copy.as_ref().map(|(_, lives)| &lives[stream_index]));
         }
         if self.random.once_in(2) {
             disk.crash_at(disk.calls() + 1 + self.random.below(600));
@@ -195,41 +203,45 @@ impl Run {
         self.check();
     }
 
-    /// Its tasks may take turns before it notices the take-over.
+    /// Checks fencing: the old owner writes nothing, even if its background tasks run before it notices the failover.
     fn expect_powerless(&self, old: &Machine) {
         let before = self.world.bucket.files().unwrap();
-        old.streams.named().iter().for_each(|stream| (0..TASKS).for_each(|task| take_turn(stream, task)));
+        for stream in old.streams.named() {
+            for task in 0..TASKS {
+                take_turn(&stream, task);
+            }
+        }
         assert!(matches!(self.world.wait(old.streams.look_at_store(true)), Err(Error::Claimed(_))));
         assert!(matches!(self.world.change(old, NAMES[0], Append::of("{}")), Err(Error::Claimed(_))));
         assert!(before == self.world.bucket.files().unwrap(), "an overtaken daemon has written to the store");
     }
 
     fn check(&mut self) {
-        for (name, life) in NAMES.into_iter().zip(&mut self.lives) {
+        for (name, model) in NAMES.into_iter().zip(&mut self.lives) {
             let stream = match self.machine.streams.find(name) {
                 Err(Error::NoStream(_)) => {
-                    life.expect(&std::collections::BTreeMap::new());
+                    model.expect(&std::collections::BTreeMap::new());
                     continue;
                 }
                 found => found.unwrap(),
             };
-            life.expect(&self.world.rows(&stream));
+            model.expect(&self.world.rows(&stream));
             let about = stream.about().unwrap();
             let id = about.id.unwrap();
             assert!(
-                *life.id.get_or_insert(id.clone()) == id && !self.removed.contains(&id),
+                *model.id.get_or_insert(id.clone()) == id && !self.removed.contains(&id),
                 "{name} is another stream"
             );
             assert!(
-                life.keep.is_none_or(|keep| about.settings.shown[1].value == keep),
+                model.keep.is_none_or(|keep| about.settings.shown[1].value == keep),
                 "{:?}",
                 about.settings
             );
             let position = self.machine.position_of(GROUP, name);
             assert!(
-                life.position.is_none() || position == life.position,
+                model.position.is_none() || position == model.position,
                 "{position:?} is not {:?}",
-                life.position
+                model.position
             );
             let columns = self
                 .world
@@ -241,9 +253,9 @@ impl Run {
             let kind =
                 columns.into_iter().find(|column| column.path == "zip").map(|column| column.kind.to_string());
             assert!(
-                life.pin.zip(kind.as_deref()).is_none_or(|(pin, kind)| pin == kind),
+                model.pin.zip(kind.as_deref()).is_none_or(|(pin, kind)| pin == kind),
                 "{kind:?} is not {:?}",
-                life.pin
+                model.pin
             );
         }
     }
@@ -251,14 +263,14 @@ impl Run {
     fn finish(mut self) {
         self.world.settle(&self.machine);
         self.world.wait(self.machine.streams.change(To::All, ForgetGroup(GROUP.to_owned()))).unwrap();
-        self.lives.iter_mut().for_each(|life| life.position = None);
+        self.lives.iter_mut().for_each(|model| model.position = None);
         self.world.settle(&self.machine);
         self.check();
         assert_eq!(self.machine.streams.health(), []);
         let files = self.machine.disk.files().unwrap();
         let in_use = files.iter().filter(|(path, _)| path.starts_with("streams"));
         let text: String = in_use.map(|(_, bytes)| String::from_utf8_lossy(bytes)).collect();
-        for (uid, row) in self.lives.iter().flat_map(|life| &life.rows) {
+        for (uid, row) in self.lives.iter().flat_map(|model| &model.rows) {
             assert_ne!(row.fate, Fate::Leaving, "{uid} is still in its table");
             assert!(
                 row.fate != Fate::Erased || !text.contains(&format!("<{uid}>")),
